@@ -93,6 +93,19 @@ use_libfaketime() { use_debian libfaketime; }
 use_tinyproxy() { use_debian tinyproxy-bin; }
 use_seaweedfs() { use_conda seaweedfs 4.18; }
 use_postgresql() { use_system postgresql; }
+use_psql() { command -v psql >/dev/null || use_system postgresql-client; }
+use_chromium() { use_package_json && use_system chromium; }
+use_pyspark() { use_pypi pyspark pyspark==4.3.0 py4j==0.10.9.9; }
+use_superset() {
+    local packages
+    mapfile -t packages < <(grep -v '^#' tests/sql/superset-requirements.txt)
+    use_pypi superset "${packages[@]}"
+    ln -sf ../env/bin/superset "$MERIDIAN_TEST_TOOLS/superset/programs/"
+}
+use_jdbc() {
+    use_system libpostgresql-jdbc-java
+    command -v javac >/dev/null || use_system default-jdk-headless
+}
 use_openssl() { command -v openssl >/dev/null || use_system openssl; }
 use_prometheus() { use_peer prometheus; }
 use_node_exporter() { use_debian prometheus-node-exporter; }

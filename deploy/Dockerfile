@@ -19,9 +19,10 @@ COPY --from=build --chown=65532:65532 /data /data
 COPY --from=build --chown=65532:65532 /data /var/lib/influxdb2
 USER 65532:65532
 VOLUME /data
-EXPOSE 8086 7171
+EXPOSE 8086 7171 7432
 ENV MERIDIAN_DATA=/data
 # For the default command and for routers. A container that runs `node` overrides it with port 7174.
 HEALTHCHECK --interval=10s --start-period=60s CMD ["/meridian", "smoke", "--quick", "127.0.0.1:8086", "--timeout=5s"]
 ENTRYPOINT ["/meridian"]
-CMD ["dev", "--data", "/data", "--http", "0.0.0.0:8086", "--grpc", "0.0.0.0:7171", "--insecure-listen"]
+CMD ["dev", "--data", "/data", "--http", "0.0.0.0:8086", "--grpc", "0.0.0.0:7171", \
+    "--postgres", "0.0.0.0:7432", "--insecure-listen"]

@@ -41,6 +41,23 @@ class ClickHouse:
         return self.connection.query(query, "ArrowTable")
 
 
+class Meridian:
+    """A client of Flight. Its one statement is the URL of a database."""
+
+    def __init__(self) -> None:
+        import pyarrow.flight
+
+        self.version = pyarrow.__version__
+
+    def run(self, url: str) -> None:
+        address, self.database = url.rsplit("/", 1)
+        self.client = pyarrow.flight.connect(address)
+
+    def ask(self, query: str, large: bool) -> "pyarrow.Table":
+        ticket = json.dumps({"database": self.database, "sql_query": query, "query_type": "sql"})
+        return self.client.do_get(pyarrow.flight.Ticket(ticket)).read_all()
+
+
 def digest(result):
     """The field values of a result: numbers beside times and texts in a tuple, columns named after a field in a table."""
     if isinstance(result, list):
@@ -73,7 +90,7 @@ try:
     import pyarrow
     import pyarrow.compute
 
-    engine = {"DuckDB": DuckDb, "chdb": ClickHouse}[sys.argv[1]]()
+    engine = {"DuckDB": DuckDb, "chdb": ClickHouse, "Meridian": Meridian}[sys.argv[1]]()
     tell({"version": engine.version})
 except ImportError as error:
     tell({"missing": str(error)})

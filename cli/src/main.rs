@@ -9,6 +9,8 @@ mod completion;
 mod inspect;
 mod log;
 mod serve;
+#[cfg(feature = "sql")]
+mod sql_worker;
 
 #[cfg(test)]
 mod manual; // tests that docs/reference/cli.md is current
@@ -116,8 +118,12 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    meridian_env::abort_on_panic();
     real::use_small_pages();
+    #[cfg(feature = "sql")]
+    if sql_worker::is_asked_for() {
+        return sql_worker::run();
+    }
+    meridian_env::abort_on_panic();
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match check_client_flags(&matches).and_then(|()| start(cli)) {
@@ -172,6 +178,8 @@ fn start(cli: Cli) -> Result<(), CliError> {
     let runtime = sizing::runtime(threads).map_err(CliError::Start)?;
     // Made within the runtime, so that the tasks of worker threads go there too.
     let env = runtime.block_on(async { real::env_with_threads(threads) }).map_err(CliError::Start)?;
+    #[cfg(feature = "sql")]
+    let env = Env { sql_workers: Some(real::workers(sql_worker::ARGUMENT)), ..env };
     env.spawn(allocator::trim(env.clone()));
     let outcome = runtime.block_on(run(cli, env, values));
     // A thread may still wait for stdin; the end of the process ends it.

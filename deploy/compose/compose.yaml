@@ -61,9 +61,10 @@ services:
       MERIDIAN_NODES: node-1:7172,node-2:7172,node-3:7172
       MERIDIAN_HTTP: 0.0.0.0:8086
       MERIDIAN_GRPC: 0.0.0.0:7171
+      MERIDIAN_POSTGRES: 0.0.0.0:7432
       MERIDIAN_INSECURE_LISTEN: "true"
     healthcheck: { test: [CMD, /meridian, smoke, --quick, "127.0.0.1:8086"], interval: 10s, start_period: 60s }
-    ports: ["127.0.0.1:8086:8086", "127.0.0.1:7171:7171"]
+    ports: ["127.0.0.1:8086:8086", "127.0.0.1:7171:7171", "127.0.0.1:7432:7432"]
 
   prometheus:
     image: docker.io/prom/prometheus:v3.5.0

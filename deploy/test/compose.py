@@ -34,7 +34,9 @@ def build_prometheus(podman: Podman) -> None:
 
 def write(value: int) -> bool:
     """Writes one row, and returns true if it was acknowledged."""
-    return request(f"{HTTP}/api/v2/write?bucket=demo", f"weather,city=seoul degrees={value}i {value}".encode())[0] == 204
+    return (
+        request(f"{HTTP}/api/v2/write?bucket=demo", f"weather,city=seoul degrees={value}i {value}".encode())[0] == 204
+    )
 
 
 def cluster() -> str:
@@ -49,7 +51,7 @@ def rows() -> int:
 
 
 def main() -> None:
-    check_free(7171, 8086, 9090)
+    check_free(7171, 7432, 8086, 9090)
     with Podman() as podman:
         podman.build_image()
         build_prometheus(podman)

@@ -26,8 +26,8 @@ use crate::lookup::first_map;
 use crate::metrics::{Metrics, outcome_of};
 use crate::process::Process;
 
-pub(crate) use caller::Caller;
 pub use caller::parse_origin;
+pub(crate) use caller::{Caller, secret};
 
 /// The roles of an admin certificate, and of every caller while authentication is off.
 const EVERYTHING: &Roles = &Roles::ADMIN;
@@ -234,7 +234,8 @@ impl Authorizer {
         checked.inspect_err(|failure| self.audit_refusal(caller, action, "", failure))
     }
 
-    fn checks_tokens(&self, caller: &Caller, map: &Map) -> bool {
+    /// True if the caller needs a token.
+    pub(crate) fn checks_tokens(&self, caller: &Caller, map: &Map) -> bool {
         !caller.has_admin_certificate && (map.authentication().is_enabled || self.config.refuses_anonymous)
     }
 

@@ -10,6 +10,10 @@ pub struct Config {
     pub http: String,
     /// Address for gRPC, as `host:port`. Port 0 chooses a free one.
     pub grpc: String,
+    /// Address for PostgreSQL's protocol, as `host:port`, if that is served.
+    pub postgres: Option<String>,
+    /// Most processes that run SQL, each one statement at a time.
+    pub sql_workers: usize,
     /// gRPC addresses of some nodes of the cluster, as `host:port`. The router learns the others from them.
     pub nodes: Vec<String>,
     /// Region of this router. Reads with a bound on staleness prefer its replicas, and then the nearest ones.
@@ -26,7 +30,7 @@ pub struct Config {
     pub request_timeout: Duration,
     /// Longest time of a query, without the waits for its client. A gRPC client may set another.
     pub query_timeout: Duration,
-    /// Memory that all queries in Flux, InfluxQL and PromQL may hold together.
+    /// Memory that the queries in all languages may hold together.
     pub query_memory_bytes: u64,
     /// Memory that the router may use. It sizes the cache of series and the budget for writes in progress.
     pub memory_limit_bytes: u64,
@@ -65,6 +69,8 @@ impl Default for Config {
         Self {
             http: "127.0.0.1:8086".into(),
             grpc: "127.0.0.1:7171".into(),
+            postgres: None,
+            sql_workers: 32,
             nodes: Vec::new(),
             region: None,
             auto_create_databases: false,

@@ -10,7 +10,8 @@ pub use meridian_client::report; // records for operators
 // The front ends. Modules import each other in one direction, as ARCHITECTURE.md shows.
 mod grpc; // gRPC services
 mod http; // HTTP paths for clients and operators
-mod services; // the services that both of them offer
+mod postgres; // PostgreSQL's protocol
+mod services; // the services that they offer
 
 // The services.
 mod auth; // who may do what
@@ -45,8 +46,8 @@ mod tenant; // headers that name the database of metrics
 use std::future::Future;
 use std::sync::Arc;
 
-use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use meridian_client::Cluster;
 use meridian_env::{Env, Listener, Port, deadline};
 use meridian_types::NodeId;
@@ -68,6 +69,8 @@ pub struct RouterAddresses {
     pub http: String,
     /// Address for gRPC.
     pub grpc: String,
+    /// Address for PostgreSQL's protocol, if that is served.
+    pub postgres: Option<String>,
 }
 
 /// Reason why a router could not serve.
@@ -79,7 +82,7 @@ pub enum RunError {
     /// The router cannot listen at an address.
     #[error("{what} cannot listen at {address}: {source}; choose a free address of this host")]
     Listen {
-        /// `HTTP` or `gRPC`.
+        /// `HTTP`, `gRPC` or `PostgreSQL`.
         what: &'static str,
         /// Address from the settings.
         address: String,
@@ -135,16 +138,15 @@ async fn run_router(
         return Err(RunError::NoNodes);
     }
     let alerts = Arc::new(AlertmanagerClient::load(&env, &config.alerting).await.map_err(RunError::Alerting)?);
-    let mut http = listen(&env, Port::RouterHttp, &config.http).await?;
-    let mut grpc = listen(&env, Port::RouterGrpc, &config.grpc).await?;
-    let addresses = RouterAddresses { http: http.local_addr(), grpc: grpc.local_addr() };
+    let (http, grpc, postgres) = (config.http.clone(), config.grpc.clone(), config.postgres.clone());
+    let mut listeners = Listeners::open(&env, &RouterAddresses { http, grpc, postgres }).await?;
+    let addresses = listeners.addresses();
     started(addresses.clone());
     let mut cluster = Cluster::connect(&env, config.nodes.clone());
     // Any cache may hold something that the nodes have forgotten, so the router starts again with none.
-    while let ServingEnd::RolledBack(node) = serve(&env, &config, (&cluster, &alerts), http, grpc, &mut stop).await? {
+    while let ServingEnd::RolledBack(node) = serve(&env, &config, (&cluster, &alerts), listeners, &mut stop).await? {
         tracing::warn!(%node, "a node runs on an older copy of its directory: this router drops its caches");
-        http = listen(&env, Port::RouterHttp, &addresses.http).await?;
-        grpc = listen(&env, Port::RouterGrpc, &addresses.grpc).await?;
+        listeners = Listeners::open(&env, &addresses).await?;
         cluster = cluster.reconnect(&config.nodes);
     }
     Ok(())
@@ -161,8 +163,7 @@ async fn serve(
     env: &Env,
     config: &Config,
     (cluster, alerts): (&Cluster, &Arc<AlertmanagerClient>),
-    http: Box<dyn Listener>,
-    grpc: Box<dyn Listener>,
+    Listeners { http, grpc, postgres }: Listeners,
     stop: &mut BoxFuture<'_, ()>,
 ) -> Result<ServingEnd, RunError> {
     let (stop_sender, stopping) = watch::channel(false);
@@ -171,15 +172,17 @@ async fn serve(
     let continuous = ContinuousQueries::new(&services, Arc::clone(&services.auth), Arc::clone(&services.queries));
     let http = http::serve(Arc::clone(&services), http).map_err(RunError::Http);
     let grpc = grpc::serve(Arc::clone(&services), grpc).map_err(RunError::Grpc);
+    let postgres = postgres::serve(Arc::clone(&services), postgres).map(Ok);
     let serving = async {
         tokio::select! {
             biased;
-            served = async { tokio::try_join!(http, grpc) } => served.map(|_| ServingEnd::Stopped),
+            served = async { tokio::try_join!(http, grpc, postgres) } => served.map(|_| ServingEnd::Stopped),
             never = services.auth.keep_tokens_current() => match never {},
             never = consistency::warn_of_unknown_region(cluster, config) => match never {},
             never = jobs::run(&services, continuous) => match never {},
             never = jobs::run(&services, Arc::clone(&services.rules)) => match never {},
             never = jobs::run(&services, Arc::clone(&services.tasks)) => match never {},
+            never = services.queries.sql_workers.end_idle_forever() => match never {},
             never = services.writes.series_cache.evict_idle_forever(&services.env) => match never {},
         }
     };
@@ -206,8 +209,30 @@ async fn serve(
     }
 }
 
-async fn listen(env: &Env, port: Port, address: &str) -> Result<Box<dyn Listener>, RunError> {
-    let what = if port == Port::RouterHttp { "HTTP" } else { "gRPC" };
-    let failed = |source| RunError::Listen { what, address: address.to_owned(), source };
-    meridian_env::listen(env, address, port).await.map_err(failed)
+struct Listeners {
+    http: Box<dyn Listener>,
+    grpc: Box<dyn Listener>,
+    postgres: Option<Box<dyn Listener>>,
+}
+
+impl Listeners {
+    async fn open(env: &Env, at: &RouterAddresses) -> Result<Self, RunError> {
+        let listen = async |what: &'static str, port: Port, address: &String| {
+            let failed = |source| RunError::Listen { what, address: address.clone(), source };
+            meridian_env::listen(env, address, port).await.map_err(failed)
+        };
+        Ok(Self {
+            http: listen("HTTP", Port::RouterHttp, &at.http).await?,
+            grpc: listen("gRPC", Port::RouterGrpc, &at.grpc).await?,
+            postgres: match &at.postgres {
+                Some(address) => Some(listen("PostgreSQL", Port::RouterPostgres, address).await?),
+                None => None,
+            },
+        })
+    }
+
+    fn addresses(&self) -> RouterAddresses {
+        let postgres = self.postgres.as_ref().map(|listener| listener.local_addr());
+        RouterAddresses { http: self.http.local_addr(), grpc: self.grpc.local_addr(), postgres }
+    }
 }

@@ -54,6 +54,7 @@ pub(crate) struct Metrics {
     in_flight: Gauge,
     map_version: Gauge,
     query_memory: Gauge,
+    pub(crate) sql_workers: Gauge,
 }
 
 /// A request in progress. If this is dropped without [`InFlight::done`], the request counts as cut off by its client.
@@ -94,6 +95,7 @@ impl Default for Metrics {
             in_flight: Gauge::default(),
             map_version: Gauge::default(),
             query_memory: Gauge::default(),
+            sql_workers: Gauge::default(),
         };
         metrics.register();
         metrics
@@ -143,7 +145,8 @@ impl Metrics {
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
         let offset = "How far this machine's clock is ahead of the cluster's time";
         registry.register_with_unit("clock_offset", offset, Unit::Seconds, self.clock_offset.clone());
-        let reserved = "Memory that queries in Flux, InfluxQL and PromQL have reserved";
+        registry.register("sql_workers", "Processes that run SQL, or wait for it", self.sql_workers.clone());
+        let reserved = "Memory that queries in all languages have reserved";
         registry.register_with_unit("query_memory", reserved, Unit::Bytes, self.query_memory.clone());
     }
 

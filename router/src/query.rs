@@ -46,11 +46,12 @@ use admission::{QueryAdmission, QueryTicket};
 use answer_channel::{AnswerSender, answer_channel};
 use checked_map::CheckedMap;
 use shard_pruning::shards_to_ask;
+use text::SqlWorkers;
 
 pub(crate) use admission::QuerySummary;
 pub(crate) use answer_channel::AnswerStream;
 pub(crate) use cardinality::{CardinalityQuery, CardinalityReport};
-pub(crate) use text::{InternalOutcome, InternalQuery, TextQuery, TextReply};
+pub(crate) use text::{InternalOutcome, InternalQuery, SqlAnswer, SqlPart, TextQuery, TextReply};
 
 /// Parts that wait for a slow client. The rest of the answer is not computed yet.
 const PARTS_WAITING: usize = 2;
@@ -62,7 +63,7 @@ const CONTENTION_CHECK: Duration = Duration::from_millis(100);
 const TOKEN_CHECK: Duration = Duration::from_millis(500);
 
 /// Answers queries, for clients of any protocol and for the router's own jobs. Statements make their changes through
-/// the other services.
+/// the other services. Wide because it joins them.
 #[derive(Debug)]
 pub(crate) struct QueryService {
     env: Env,
@@ -75,7 +76,8 @@ pub(crate) struct QueryService {
     writes: Arc<WritePath>,
     deletes: Arc<DeletePath>,
     pub(crate) admission: QueryAdmission,
-    /// Memory of the queries in Flux, InfluxQL and PromQL.
+    pub(crate) sql_workers: SqlWorkers,
+    /// Memory of the queries in all languages.
     pub(crate) memory: Arc<MemoryPool>,
     slots: QuerySlots,
 }
@@ -103,7 +105,22 @@ impl QueryService {
         let (admission, slots) = (QueryAdmission::new(&env), QuerySlots::default());
         let (auth, catalogue) = (Arc::clone(auth), Arc::clone(catalogue));
         let (writes, deletes) = (Arc::clone(writes), Arc::clone(deletes));
-        Self { env, cluster, metrics, panics, auth, tags, catalogue, writes, deletes, admission, memory, slots }
+        let sql_workers = SqlWorkers::new(&env, config.sql_workers, metrics.sql_workers.clone());
+        Self {
+            env,
+            cluster,
+            metrics,
+            panics,
+            auth,
+            tags,
+            catalogue,
+            writes,
+            deletes,
+            admission,
+            sql_workers,
+            memory,
+            slots,
+        }
     }
 
     /// Runs a query until `has_enough` parts or all, so that an early failure still has its own status. Returns these

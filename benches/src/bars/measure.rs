@@ -35,6 +35,8 @@ pub(crate) enum Measure {
     Engine,
     /// The query types of TSBS, against all peers.
     Queries,
+    /// SQL, against InfluxQL, DuckDB and the export over gRPC.
+    Sql,
     /// A cluster without work.
     Idle,
     /// Clusters with TLS, tokens and limits, against those without.

@@ -29,6 +29,7 @@ mod report; // prints figures as they come
 mod rollups; // the repair after a late row
 mod security; // TLS, tokens and limits
 mod sensor_files; // the disk space of real sensor data
+mod sql; // SQL against InfluxQL and DuckDB
 mod table; // figures, and their text
 mod tables; // many measurements against one
 mod targets; // the bars
@@ -278,6 +279,7 @@ async fn run(
         Measure::ActiveSeries => prometheus::active_series(env, args, program).await?,
         Measure::RealMetrics => prometheus::real_metrics(env, args, program).await?,
         Measure::SensorFiles => sensor_files::sensor_files(env, args, program).await?,
+        Measure::Sql => sql::sql(env, args, program, effort).await?,
         Measure::Queries => queries(env, args, program, effort).await?,
     };
     report.add(figures);

@@ -2,12 +2,14 @@
 
 mod families;
 
-use self::families::{BASELINE, CONNECT, EXPIRED, FEED, FEED_EXCESS, FILES, KEPT, REAL_METRICS, SENSOR_FILES, SHARE};
+use self::families::{
+    BASELINE, CONNECT, EXPIRED, FEED, FEED_EXCESS, FILES, KEPT, REAL_METRICS, SENSOR_FILES, SHARE, SQL,
+};
 use super::measure::Measure;
 use super::table::{Bar, Rule};
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 78] = [
+pub(crate) const BARS: [Bar; 84] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -382,6 +384,19 @@ pub(crate) const BARS: [Bar; 78] = [
     CONNECT,
     Bar { key: "connect_avro_cpu_ratio", name: "Kafka message in Avro: CPU by JSON's", bar: 1.0, aim: 0.9, ..CONNECT },
     Bar { key: "connect_p99_ms", name: "Kafka to visible at 10,000/s: p99 in ms", bar: 100.0, aim: 50.0, ..CONNECT },
+    SQL,
+    Bar { key: "sql_short_ratio", name: "the same of the types up to 20 ms", bar: 3.0, aim: 2.0, ..SQL },
+    Bar {
+        key: "sql_types_won",
+        name: "SQL: types as fast as DuckDB",
+        rule: Rule::AtLeast,
+        bar: 12.0,
+        aim: 15.0,
+        ..SQL
+    },
+    Bar { key: "sql_duckdb_ratio", name: "SQL: latency by DuckDB's, worst type", bar: 2.0, aim: 1.0, ..SQL },
+    Bar { key: "sql_analysis_ratio", name: "the same of joins and window functions", bar: 4.0, aim: 2.0, ..SQL },
+    Bar { key: "sql_export_ratio", name: "export by Flight: time by Data.Query's", bar: 1.5, aim: 1.0, ..SQL },
     BASELINE,
     Bar { key: "baseline_lines_cpu_ratio", name: "the same, lines of 10,000 rows a request", ..BASELINE },
     Bar { key: "baseline_10_cpu_ratio", name: "the same, lines of 10 rows a request", ..BASELINE },

@@ -17,6 +17,8 @@ mod peer; // runs queries on one peer, and checks its answers
 
 mod fill; // loads the rows into all peers
 
+pub(crate) mod own_sql; // Meridian's SQL against its InfluxQL and DuckDB
+
 pub(crate) mod table; // the report
 
 use std::path::{Path, PathBuf};
@@ -81,9 +83,12 @@ pub(crate) enum PeersError {
     /// A query to Meridian failed.
     #[error(transparent)]
     Queries(#[from] QueriesError),
-    /// Meridian did not answer a query in InfluxQL, or answered it wrongly.
+    /// A query without which there are no figures was not answered, or answered wrongly.
     #[error("Meridian: {0}")]
-    Influxql(#[from] PeerError),
+    Answer(#[from] PeerError),
+    /// An engine without which there are no figures is not installed.
+    #[error("a module of Python is missing: {0}")]
+    NoEngine(&'static str),
     /// A server failed.
     #[error(transparent)]
     Server(#[from] ServerError),
@@ -154,8 +159,7 @@ pub(crate) async fn compare(
     let range = dataset.range;
     let mut skipped = found.skipped;
     // Dropped after the engines, because it holds their files.
-    let failed = |why| PeersError::Files { path: parent.to_owned(), why };
-    let dir = tempfile::Builder::new().prefix("meridian-benches-sql-").tempdir_in(parent).map_err(failed)?;
+    let dir = fill::folder(parent)?;
     let mut peers = fill::servers(env, &found.there, parent, &shape, range).await?;
     peers.extend(fill::engines(env, python, dir.path(), &shape, range.start(), &mut skipped).await?);
 

@@ -33,6 +33,7 @@ use crate::serve::{security, sizing};
 const READY_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for one answer of a node.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
+const POSTGRES: &str = "127.0.0.1:7432";
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
 /// Start a whole cluster on this machine: storage nodes and a router, replicated and fsynced
@@ -80,9 +81,19 @@ pub(crate) struct Args {
     insecure_listen: bool,
 }
 
+impl Args {
+    /// Returns the addresses of the router.
+    fn addresses(&self) -> Vec<&str> {
+        [&self.http, &self.grpc].into_iter().chain(&self.router.postgres).map(String::as_str).collect()
+    }
+}
+
 // Settings that are passed on to the router. A doc comment would replace the help of the command.
 #[derive(Debug, clap::Args)]
 struct RouterSettings {
+    /// Where the router listens for PostgreSQL's protocol [default: 127.0.0.1:7432, or else a free port]
+    #[arg(long, value_name = "HOST:PORT")]
+    postgres: Option<String>,
     /// Longest time of a query, without the waits for a client that is reading
     #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::serve::settings::span)]
     query_timeout: Duration,
@@ -146,11 +157,15 @@ pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), C
     if setup.is_some() {
         args.data = influx::data_dir(&env, args.data).await?;
     }
-    serve::check_listen(&[&args.http, &args.grpc], args.insecure_listen)?;
-    for address in [&args.http, &args.grpc] {
+    serve::check_listen(&args.addresses(), args.insecure_listen)?;
+    for address in args.addresses() {
         let help =
             "stop what listens there, such as another `meridian dev`, or choose other addresses with --http and --grpc";
         serve::check_free(&env, address).await.map_err(|failure| CliError::with_help(failure, help))?;
+    }
+    if args.router.postgres.is_none() && env.sql_workers.is_some() {
+        let _held = (env.net.listen(&args.http).await, env.net.listen(&args.grpc).await);
+        args.router.postgres = Some(free_address(&env, POSTGRES).await?.local_addr());
     }
     let admin_token = credentials::admin_token(&env, &args.admin_token_file).await?;
     let changes = StartupChanges { admin_token, setup };
@@ -190,7 +205,7 @@ async fn up(
     record: &mut Record,
     parts: &mut impl Parts,
 ) -> Result<Infallible, CliError> {
-    choose_addresses(env, [&args.http, &args.grpc], record).await?;
+    choose_addresses(env, &args.addresses(), record).await?;
     record::save(env, &args.data, record).await?;
     if record.formed {
         for (name, node) in record.named() {
@@ -211,6 +226,7 @@ async fn up(
     parts.start_router(meridian_router::Config {
         http: args.http.clone(),
         grpc: args.grpc.clone(),
+        postgres: args.router.postgres.clone(),
         nodes: nodes.clone(),
         allowed_origins: args.router.allowed_origins.clone(),
         alerting: meridian_router::AlertingConfig { alertmanagers: args.router.alertmanager.clone(), ..<_>::default() },
@@ -326,7 +342,7 @@ async fn enable_authentication(env: &Env, nodes: Vec<String>, admin_token: Token
 }
 
 /// Chooses free addresses for every node, if possible those of its last start. `router` has those of the router.
-async fn choose_addresses(env: &Env, router: [&String; 2], record: &mut Record) -> Result<(), Failure> {
+async fn choose_addresses(env: &Env, router: &[&str], record: &mut Record) -> Result<(), Failure> {
     // The listeners stay open until all addresses are chosen, so that none is chosen twice.
     let mut held = Vec::new();
     for address in router {
@@ -385,11 +401,16 @@ fn welcome(args: &Args, record: &Record) -> Result<(), CliError> {
     // The program as it was typed to start this process, so that the example works in the same place.
     let meridian = std::env::args().next().unwrap_or_else(|| "meridian".into());
     let demo = if args.demo { "demo    100 devices write `sensors` in the database `demo` every second\n" } else { "" };
+    let sql = args.router.postgres.as_ref().map(|address| {
+        let (host, port) = address.rsplit_once(':').unwrap_or_default();
+        format!("sql     PostgreSQL at {address}    (psql -h {host} -p {port} demo)\n")
+    });
     let text = format!(
         "Meridian {version} takes writes.\n\n\
          console http://{http}/ui/\n\
          http    http://{http}    (InfluxDB line protocol: /api/v2/write, /write; /health, /ready, /metrics)\n\
          grpc    {grpc}           (meridian.v1.Data and Admin)\n\
+         {sql}\
          data    {data}\n\
          nodes   {nodes} in regions {regions}, {shards} shards, {copies} copies of each, fsync on\n\
          {demo}\n\
@@ -398,6 +419,7 @@ fn welcome(args: &Args, record: &Record) -> Result<(), CliError> {
          \x20 {meridian} query weather --db demo{server}\n\n\
          Ctrl-C stops it; the data stays.\n",
         version = env!("CARGO_PKG_VERSION"),
+        sql = sql.unwrap_or_default(),
         data = args.data.display(),
         nodes = record.nodes.len(),
         regions = regions.join(","),

@@ -7,6 +7,7 @@ use meridian_commands::terminal::output;
 use meridian_env::{Env, is_base_url};
 use meridian_router::{AlertingConfig, Config, parse_origin};
 use meridian_types::CertificateRole;
+use meridian_types::limits::QUERIES_RUNNING_MAX;
 use tokio::sync::oneshot;
 
 use crate::serve::influx;
@@ -41,6 +42,12 @@ impl Program for Router {
             shape: Shape::One("HOST:PORT"),
             default: Some("127.0.0.1:7171"),
             help: "Where to listen for gRPC",
+        },
+        Setting {
+            key: "postgres",
+            shape: Shape::One("HOST:PORT"),
+            default: Some(""),
+            help: "Where to listen for PostgreSQL's protocol, such as 127.0.0.1:7432; nowhere if it is empty",
         },
         Setting {
             key: "region",
@@ -121,6 +128,12 @@ impl Program for Router {
             default: Some(AUTO),
             help: "Memory of queries in all languages; beyond it large ones take turns; auto is 1/8 of the limit",
         },
+        Setting {
+            key: "sql_workers",
+            shape: Shape::One("N"),
+            default: Some("32"),
+            help: "Most processes that run SQL, each one statement at a time; further statements wait",
+        },
         security::CERTS,
         Setting {
             key: "public_certs",
@@ -150,7 +163,8 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
     let setup = influx::setup(&env).await?;
     let (listens, listening) = oneshot::channel();
     let told = |at: meridian_router::RouterAddresses| {
-        output::say(&format!("router listens: http {}, grpc {}", at.http, at.grpc));
+        let postgres = at.postgres.map(|address| format!(", postgres {address}")).unwrap_or_default();
+        output::say(&format!("router listens: http {}, grpc {}{postgres}", at.http, at.grpc));
         listens.send(()).unwrap_or_default();
     };
     let create = async {
@@ -175,11 +189,13 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
 fn config(values: &mut Values, security: &SecuritySettings) -> Config {
     let mut listen = |key: &str| values.take_listen(key, security.allows_public());
     let (http, grpc) = (listen("http"), listen("grpc"));
+    let has_postgres = values.take("postgres", |address| Ok(!address.is_empty()));
+    let postgres = has_postgres.then(|| values.take_listen("postgres", security.allows_public()));
+    let is_public = |address: &String| settings::listens(address, security.insecure_listen).is_err();
+    let refuses_anonymous = [&http, &grpc].into_iter().chain(&postgres).any(is_public);
     let defaults = sizing::router_defaults(values.take("memory_limit_bytes", sizing::memory_limit));
     Config {
-        refuses_anonymous: [&http, &grpc]
-            .iter()
-            .any(|address| settings::listens(address, security.insecure_listen).is_err()),
+        refuses_anonymous,
         allowed_origins: values.take("allowed_origins", origins),
         alerting: AlertingConfig {
             alertmanagers: values.take("alertmanager", |list| {
@@ -192,6 +208,11 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
         },
         http,
         grpc,
+        postgres,
+        sql_workers: values.take("sql_workers", |text| {
+            let count = text.parse().ok().filter(|count| (1..=QUERIES_RUNNING_MAX).contains(count));
+            count.ok_or_else(|| format!("use a number from 1 to {QUERIES_RUNNING_MAX}"))
+        }),
         nodes: values.take("nodes", settings::addresses),
         region: values.take("region", |text| Ok((!text.is_empty()).then(|| text.to_owned()))),
         auto_create_databases: values.take("auto_create_databases", settings::switch),

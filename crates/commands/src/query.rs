@@ -28,6 +28,7 @@ pub(crate) use conditions::{All, matchers, written};
 
 const USAGE: &str = "\
 meridian query [OPTIONS] --db <DB> <MEASUREMENT>
+       meridian query [OPTIONS] --db <DB> --sql <TEXT>
        meridian query [OPTIONS] --flux <TEXT>
        meridian query [OPTIONS] --db <DB> --influxql <TEXT>
        meridian query [OPTIONS] --db <DB> --promql <TEXT>";
@@ -38,7 +39,7 @@ meridian query [OPTIONS] --db <DB> <MEASUREMENT>
 #[command(group(clap::ArgGroup::new("computed").args(["aggregates", "function", "promql"]).multiple(true)))]
 pub struct Args {
     /// Measurement to query; names are case-sensitive
-    #[arg(required_unless_present_any = ["flux", "influxql", "promql"])]
+    #[arg(required_unless_present_any = ["sql", "flux", "influxql", "promql"])]
     measurement: Option<String>,
     /// The database; Flux names its own
     #[arg(long, required_unless_present = "flux")]
@@ -90,12 +91,16 @@ const SELECT_ARGUMENTS: [&str; 17] = [
     "group_limit",
     "limit",
 ];
-/// Arguments that Flux and InfluxQL have in their text.
+/// Arguments that SQL, Flux and InfluxQL have in their text.
 const TIME_ARGUMENTS: [&str; 4] = ["start", "end", "every", "time_zone"];
 
 /// A query as text, in place of the other arguments.
 #[derive(Debug, clap::Args)]
 struct Text {
+    /// A statement in SQL, in place of a measurement
+    #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
+    #[arg(allow_hyphen_values = true, conflicts_with_all = ["flux", "influxql", "promql"])]
+    sql: Option<String>,
     /// A query in Flux, in place of a measurement
     #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
     #[arg(conflicts_with = "influxql")]
@@ -107,7 +112,7 @@ struct Text {
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = ["flux", "influxql"])]
     promql: Option<String>,
-    /// Show what runs where, in place of the answer; for --flux, --influxql and --promql
+    /// Show what runs where, in place of the answer; for --sql, --flux, --influxql and --promql
     #[arg(long, conflicts_with = "measurement")]
     explain: bool,
 }
@@ -230,6 +235,7 @@ Examples:
   meridian query cpu --db metrics --start -1h --max-staleness 5s --server r1:7171,r2:7171
   meridian query cpu --db metrics --start 2026-01-01 --every 1mo --time-zone Asia/Seoul --agg sum
   meridian query http --db metrics --start -1h --every 1m --function rate --period 5m --agg sum
+  meridian query --db metrics --sql 'SELECT host, avg(usage) FROM cpu GROUP BY host'
   meridian query --flux 'from(bucket: \"metrics\") |> range(start: -1h) |> count()'
   meridian query --db metrics --influxql 'SELECT mean(usage) FROM cpu GROUP BY host'
   meridian query --db prometheus --promql 'sum by (job) (rate(http_requests_total[5m]))'";
@@ -333,6 +339,7 @@ impl Text {
     fn query(&self) -> Option<(v1::Language, String)> {
         let flux = self.flux.clone().map(|text| (v1::Language::Flux, text));
         flux.or_else(|| self.influxql.clone().map(|text| (v1::Language::Influxql, text)))
+            .or_else(|| self.sql.clone().map(|text| (v1::Language::Sql, text)))
             .or_else(|| self.promql.clone().map(|text| (v1::Language::Promql, text)))
     }
 }

@@ -30,6 +30,7 @@ mod directive;
 mod error;
 mod fast;
 mod full;
+mod guess;
 mod head;
 mod names;
 mod number;
@@ -47,6 +48,7 @@ use meridian_types::{SeriesKey, Timestamp, ValueRef, limits};
 pub use directive::{Directive, RawLine, raw_lines};
 pub(crate) use error::clip;
 pub use error::{BadLine, LineError, ValueError};
+pub use guess::in_nanoseconds;
 pub use split::settled_bytes;
 
 /// Unit of the timestamps of one request.

@@ -65,6 +65,15 @@ struct RowSource {
 impl MergedRows {
     /// Merges `parts`, which are in log order.
     pub(crate) fn new(parts: Vec<VisibleChunk>, range: TimeRange, columns: &[u16]) -> Self {
+        Self::with_values_of(parts, range, Some(columns))
+    }
+
+    /// Like [`MergedRows::new`], and keeps each row, whatever columns it has.
+    pub(crate) fn all(parts: Vec<VisibleChunk>, range: TimeRange) -> Self {
+        Self::with_values_of(parts, range, None)
+    }
+
+    fn with_values_of(parts: Vec<VisibleChunk>, range: TimeRange, columns: Option<&[u16]>) -> Self {
         // Tests use these events to limit how much an answer may read.
         tracing::trace!(parts = parts.len(), "read");
         if let Some(runs) = runs(&parts, range, columns) {
@@ -72,8 +81,10 @@ impl MergedRows {
         }
         let mut rows = Vec::new();
         for (found, part) in parts.iter().zip(0..) {
-            let wanted: Vec<&Column> = columns.iter().filter_map(|number| found.chunk.column(*number)).collect();
-            let full = found.rows(range).filter(|(_, row)| wanted.iter().any(|column| column.has(*row)));
+            let wanted = columns.unwrap_or_default().iter().filter_map(|number| found.chunk.column(*number));
+            let wanted: Vec<&Column> = wanted.collect();
+            let full =
+                found.rows(range).filter(|(_, row)| columns.is_none() || wanted.iter().any(|column| column.has(*row)));
             rows.extend(full.map(|(time, row)| RowSource { time, part, row: row as u32 }));
         }
         rows.sort_by_key(|source| source.time); // stable, and linear on parts that follow each other in time
@@ -166,14 +177,15 @@ impl MergedRows {
 
 /// Returns the order of the rows as runs. This works for most series: the parts do not overlap in time, no row is
 /// deleted, and one of the columns has a value in every row. Returns `None` otherwise.
-fn runs(parts: &[VisibleChunk], range: TimeRange, columns: &[u16]) -> Option<Vec<(usize, Range<usize>)>> {
+fn runs(parts: &[VisibleChunk], range: TimeRange, columns: Option<&[u16]>) -> Option<Vec<(usize, Range<usize>)>> {
     let mut runs = Vec::new();
     for (at, part) in parts.iter().enumerate() {
-        let (rows, mut wanted) = (part.inside(range), columns.iter().filter_map(|number| part.chunk.column(*number)));
-        if rows.is_empty() || wanted.clone().next().is_none() {
+        let rows = part.inside(range);
+        let mut wanted = columns.unwrap_or_default().iter().filter_map(|number| part.chunk.column(*number));
+        if rows.is_empty() || columns.is_some() && wanted.clone().next().is_none() {
             continue;
         }
-        if !part.hidden.is_empty() || wanted.all(|column| column.present().is_some()) {
+        if !part.hidden.is_empty() || columns.is_some() && wanted.all(|column| column.present().is_some()) {
             return None;
         }
         runs.push((at, rows));

@@ -20,6 +20,9 @@ pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Answer to a handshake at a port without TLS. By it a caller can tell that from a broken connection.
 const NO_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\nthis port has no TLS\n";
+/// The requests with which a client of PostgreSQL asks for TLS, and for the encryption of GSSAPI.
+const POSTGRES_TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+const POSTGRES_GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 48];
 
 /// Purpose of a listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,6 +31,8 @@ pub enum Port {
     RouterHttp,
     /// gRPC for clients.
     RouterGrpc,
+    /// PostgreSQL's protocol for clients, which ask for TLS before they begin it.
+    RouterPostgres,
     /// gRPC for routers, operators and nodes that join.
     NodeData,
     /// gRPC for the replicas on other nodes.
@@ -38,7 +43,7 @@ pub enum Port {
 
 impl Port {
     fn is_grpc(self) -> bool {
-        !matches!(self, Self::RouterHttp | Self::NodeHttp)
+        !matches!(self, Self::RouterHttp | Self::RouterPostgres | Self::NodeHttp)
     }
 
     /// Returns the reserves of connections that the port leaves: clients one to routers, and both one to replicas.
@@ -46,7 +51,7 @@ impl Port {
         match self {
             Self::NodeRaft => 0,
             Self::NodeData => 1,
-            Self::RouterHttp | Self::RouterGrpc | Self::NodeHttp => 2,
+            Self::RouterHttp | Self::RouterGrpc | Self::RouterPostgres | Self::NodeHttp => 2,
         }
     }
 }
@@ -111,7 +116,10 @@ async fn open_in_time(env: Env, conn: Conn, port: Port) -> Option<Conn> {
 
 async fn open(env: &Env, mut conn: Conn, port: Port) -> io::Result<Conn> {
     let mut first = Vec::with_capacity(HTTP2_PREFACE.len());
-    read_more(&mut conn, &mut first).await?;
+    match port {
+        Port::RouterPostgres => first.extend(negotiate_postgres(&mut conn, env.net.tls().is_some()).await?),
+        _ => read_more(&mut conn, &mut first).await?,
+    }
     if first[0] == TLS_HANDSHAKE {
         let Some(tls) = env.net.tls().filter(|_| port != Port::NodeHttp) else { return Err(decline(conn).await?) };
         conn = tls.accept(unread(conn, std::mem::take(&mut first)), port).await?;
@@ -120,6 +128,22 @@ async fn open(env: &Env, mut conn: Conn, port: Port) -> io::Result<Conn> {
         read_more(&mut conn, &mut first).await?;
     }
     Ok(unread(conn, first))
+}
+
+/// Answers requests for encryption. Returns the first bytes of what follows them.
+async fn negotiate_postgres(conn: &mut Conn, has_tls: bool) -> io::Result<[u8; 8]> {
+    let (mut first, mut has_agreed) = ([0; 8], false);
+    loop {
+        conn.read_exact(&mut first).await?;
+        if has_agreed && first[0] != TLS_HANDSHAKE {
+            return Err(io::Error::other("the caller has asked for TLS, and goes on without"));
+        }
+        if ![POSTGRES_TLS_REQUEST, POSTGRES_GSS_REQUEST].contains(&first) {
+            return Ok(first);
+        }
+        has_agreed = has_tls && first == POSTGRES_TLS_REQUEST;
+        conn.write_all(if has_agreed { b"S" } else { b"N" }).await?;
+    }
 }
 
 async fn read_more(conn: &mut Conn, bytes: &mut Vec<u8>) -> io::Result<()> {

@@ -32,6 +32,7 @@ mod tasks;
 mod tls;
 mod usage;
 mod work;
+mod workers;
 
 use std::sync::Arc;
 
@@ -60,6 +61,7 @@ pub use tasks::{TaskSet, Tasks};
 pub use tls::{Handshake, PeerCertificate, Plaintext, Tls, TlsEndpoint, TlsError, TlsPurpose};
 pub use usage::Usage;
 pub use work::{Class, Work, run};
+pub use workers::{Worker, WorkerProcess, Workers};
 
 /// Access to everything outside the process.
 #[derive(Clone, Debug)]
@@ -76,6 +78,8 @@ pub struct Env {
     pub tasks: Tasks,
     /// Threads for jobs that compute or wait for a disk.
     pub work: Arc<dyn Work>,
+    /// Processes that run SQL. `None` if the program was built without SQL.
+    pub sql_workers: Option<Arc<dyn Workers>>,
     /// Small durable key-value stores.
     pub kv_stores: Arc<dyn KvStores>,
     /// Returns the resources that this process uses, or `None` where the system does not report them.

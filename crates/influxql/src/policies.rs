@@ -1,15 +1,18 @@
 //! Finds the stored databases that a statement covers. A `SELECT` reads one retention policy. Listings and deletes
-//! cover all, unless the statement or the request names one.
+//! cover all, unless the statement or the request names one. Also checks the retention of a new policy.
 
 use std::sync::Arc;
 
 use meridian_language_core::{Budget, Fault, Name, Result};
-use meridian_types::{Access, Policy};
+use meridian_types::{Access, Duration, Policy};
 
 use crate::parse_other::all_names;
 use crate::select::{Context, no_database};
 use crate::source::Measurement;
 use crate::syntax::MeasurementSource;
+
+/// Shortest retention of a policy, as in InfluxDB. It keeps `6m`, meant as months, from deleting nearly everything.
+const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;
 
 /// The policies that a statement covers if none is named.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,5 +95,15 @@ pub(super) fn locate(
     match context.catalogue.policies().locate(database, policy) {
         Ok((owner, found)) => Ok((owner.to_owned(), found.clone())),
         Err(error) => Err(Fault::with_code(error.code(), &error)),
+    }
+}
+
+pub(super) fn check_retention(retention: Duration) -> Result<()> {
+    match (1..RETENTION_NANOS_MIN).contains(&retention.nanos()) {
+        false => Ok(()),
+        true => Err(Fault::new(format!(
+            "retention policy duration must be at least 1h0m0s, and is {retention}: m means minutes, so write months \
+             as days, such as 180d"
+        ))),
     }
 }

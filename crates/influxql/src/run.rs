@@ -11,7 +11,7 @@ use meridian_language_core::{
     Result, Scalar,
 };
 use meridian_query::RowBatch;
-use meridian_types::{Code, Duration, Failure, Kind, PolicyAction, TimeRange, Timestamp, split_policy};
+use meridian_types::{Code, Failure, Kind, PolicyAction, TimeRange, Timestamp, split_policy};
 use serde_json::Value as Json;
 
 use crate::continuous::ContinuousQuery;
@@ -20,7 +20,7 @@ use crate::held::HeldBytes;
 use crate::into::{Destination, IntoRun};
 use crate::metrics;
 use crate::parse::parse;
-use crate::policies::{PolicyScope, stored_databases};
+use crate::policies::{PolicyScope, check_retention, stored_databases};
 use crate::query_run::{Change, FoundRow, QueryRun, RunRequest};
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::{Context, SelectStream, SelectTree};
@@ -28,8 +28,6 @@ use crate::show::ShowRun;
 use crate::syntax::{Fill, Select, Source, Statement};
 use crate::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
 
-/// Shortest retention of a policy, as in InfluxDB. It keeps `6m`, meant as months, from deleting nearly everything.
-const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;
 /// Held bytes whose last pass, such as that of a median, costs about as much as one row.
 const ROW_WORK_BYTES: usize = 64;
 /// Size from which an answer in MessagePack begins again as JSON, if its client reads both.
@@ -401,16 +399,6 @@ fn is_removal(statement: &Statement) -> bool {
         | Statement::DropContinuous { .. } => true,
         Statement::Policy(change) => change.action == PolicyAction::Drop,
         _ => false,
-    }
-}
-
-fn check_retention(retention: Duration) -> Result<()> {
-    match (1..RETENTION_NANOS_MIN).contains(&retention.nanos()) {
-        false => Ok(()),
-        true => Err(Fault::new(format!(
-            "retention policy duration must be at least 1h0m0s, and is {retention}: m means minutes, so write months \
-             as days, such as 180d"
-        ))),
     }
 }
 

@@ -45,6 +45,12 @@ impl QueryHandle {
         self.allow(bytes).map_err(|fault| fault.in_text(""))
     }
 
+    /// Reserves memory of a process that works for the query, and has a limit of its own.
+    pub fn reserve_for_worker(&self, bytes: usize) -> Result<(), Failure> {
+        let grown = self.0.reservation.as_ref().map_or(Ok(()), |reservation| reservation.grow_to(bytes));
+        grown.map_err(|fault| fault.in_text(""))
+    }
+
     /// True if the query has failed because others hold the pool.
     pub fn was_refused(&self) -> bool {
         self.0.reservation.as_ref().is_some_and(Reservation::was_refused)

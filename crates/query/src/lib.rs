@@ -63,7 +63,7 @@ pub use known::{FieldStatistics, RowStatistics, StatisticsRule};
 pub use matcher::{MatchOp, Matcher};
 pub use merge::{Merge, RawRows, Row, Tags};
 pub use needed::NeededRange;
-pub use plan::{BORDERS_MAX, Borders, CONDITIONS_MAX, MATCHERS_MAX, Plan, PlanBuilder, Window, columns};
+pub use plan::{BORDERS_MAX, Borders, CONDITIONS_MAX, MATCHERS_MAX, Plan, PlanBuilder, ROW_FIELD, Window, columns};
 pub use plan_error::PlanError;
 pub use predicate::{PREDICATE_DEPTH_MAX, PREDICATE_NODES_MAX, Predicate};
 pub use quota::SeriesQuota;

@@ -15,6 +15,10 @@ pub const MATCHERS_MAX: usize = 64;
 /// Limit on the conditions on values of one plan.
 pub const CONDITIONS_MAX: usize = 64;
 
+/// A field of type boolean that is true in every row. A plan that has it keeps the rows and groups that lack its other
+/// fields, and can count rows. No stored field can have this name. Since 0.4.
+pub const ROW_FIELD: &str = "\0row";
+
 /// Windows of equal length, aligned to 1970-01-01 plus an offset.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Window {
@@ -215,8 +219,8 @@ impl Plan {
 /// side.
 pub fn columns(plan: &Plan) -> Vec<String> {
     let name = |kind: &ValueColumn| {
-        let field = &plan.fields[kind.field].0;
-        kind.aggregate.map_or_else(|| field.clone(), |a| format!("{a}({field})"))
+        let field = Some(&*plan.fields[kind.field].0).filter(|name| *name != ROW_FIELD).unwrap_or("*");
+        kind.aggregate.map_or_else(|| field.to_owned(), |a| format!("{a}({field})"))
     };
     plan.value_columns().iter().map(name).collect()
 }
@@ -380,7 +384,8 @@ impl PlanBuilder {
 }
 
 fn check_name(what: &'static str, name: &str) -> Result<(), PlanError> {
-    if name_is_valid(name) { Ok(()) } else { Err(PlanError::BadName { what, name: name.to_owned() }) }
+    let is_valid = name_is_valid(name) || (what, name) == ("fields", ROW_FIELD);
+    if is_valid { Ok(()) } else { Err(PlanError::BadName { what, name: name.to_owned() }) }
 }
 
 fn check_list<'a>(

@@ -169,6 +169,9 @@ codes! {
     NoRuleFile = 49, NotFound, "`meridian rules list` shows the names of the files.";
     /// There is no such task or run, or the task belongs to another token.
     NoTask = 50, NotFound, "`meridian task list` shows the tasks that this token may see.";
+    /// The process that ran an SQL statement has died.
+    WorkerDied = 51, Fix, "The statement probably needs too much memory, or is nested too deeply: simplify it. Other \
+        queries are not affected.";
 }
 
 impl Code {

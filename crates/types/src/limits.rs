@@ -103,6 +103,12 @@ pub const QUERIES_RUNNING_MAX: usize = 128;
 pub const QUERIES_QUEUED_MAX: usize = 4_096;
 /// Scans that one query reads side by side, as for a join.
 pub const QUERY_OPEN_SCANS_MAX: usize = 64;
+/// Text of one SQL statement, with its parameters.
+pub const SQL_STATEMENT_BYTES_MAX: usize = 1 << 20;
+/// Memory that one SQL statement may hold in sorts, joins and groups.
+pub const SQL_POOL_BYTES_MAX: usize = 256 << 20;
+/// All memory of the process that runs an SQL statement.
+pub const SQL_WORKER_BYTES_MAX: usize = 768 << 20;
 /// Cells that one shard holds at a time for a raw query: rows times fields, plus one for each 16 bytes of text.
 pub const QUERY_RAW_CELLS_MAX: usize = 20_000_000;
 /// Windows that one shard holds at a time for an aggregate query, counted over all groups.

@@ -65,6 +65,8 @@ routers:
   service:
     type: ClusterIP
     annotations: {}
+  # Also serve PostgreSQL's protocol, at port 7432.
+  postgres: false
   # Sites whose pages may send changes without a token, such as https://app.example.org.
   allowedOrigins: []
   # Receivers of the alerts of rules that `meridian rules load` has stored. Give all regions the same.

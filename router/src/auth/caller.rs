@@ -44,6 +44,12 @@ impl Caller {
         Self { peer, token: None, has_admin_certificate: true, consistency: None, foreign_site: None }
     }
 
+    /// Returns the caller of a protocol without headers. The secret may be empty.
+    pub(crate) fn with_secret(peer: Identity, secret: &str) -> Self {
+        let token = (!secret.is_empty()).then(|| hash_secret(secret.as_bytes()));
+        Self { peer, token, has_admin_certificate: false, consistency: None, foreign_site: None }
+    }
+
     /// Returns the caller of a task, which has the rights of this token for as long as that is valid.
     pub(crate) fn of_task(owner: Option<TokenHash>) -> Self {
         Self { token: owner, has_admin_certificate: owner.is_none(), ..Self::internal() }
@@ -61,7 +67,7 @@ impl Caller {
 }
 
 /// Returns the secret of a request. `Basic` comes last, because proxies and some clients add one of their own.
-fn secret<'a>(headers: &'a HeaderMap, uri: &Uri) -> Option<Cow<'a, [u8]>> {
+pub(crate) fn secret<'a>(headers: &'a HeaderMap, uri: &Uri) -> Option<Cow<'a, [u8]>> {
     let (scheme, value) = text(headers, header::AUTHORIZATION.as_str()).trim().split_once(' ').unwrap_or_default();
     if scheme.eq_ignore_ascii_case("token") || scheme.eq_ignore_ascii_case("bearer") {
         // Clients of InfluxDB 1.8 send `USER:SECRET`.

@@ -31,6 +31,10 @@ impl ConsistencyRequest {
         })
     }
 
+    pub(crate) fn bounded(max_staleness: Option<Duration>) -> Self {
+        Self { max_staleness, session: None }
+    }
+
     pub(crate) fn from_fields(max_staleness_nanos: Option<i64>, session_token: &str) -> Result<Self, Failure> {
         Ok(Self {
             max_staleness: max_staleness_nanos.map(bound_of_nanos).transpose()?,

@@ -3,6 +3,7 @@
 use futures::{Stream, StreamExt, stream};
 use meridian_language::{Dialect, FluxQuery, Format, InfluxqlQuery, PromqlQuery, PromqlTimes};
 use meridian_proto::v1;
+use meridian_sql_wire::{AnswerFormat, Parameters, SqlInput, SqlRequest, SqlSession};
 use meridian_types::{Code, Failure, Timestamp};
 use tonic::Status;
 
@@ -17,12 +18,16 @@ pub(super) async fn ask(
     call: AdmittedCall,
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
-    let query = text_query(&call.router, request)?;
-    let (first, parts) = match call.router.queries.query_text(call.context.clone(), query).await? {
-        TextReply::Whole(bytes) => (vec![bytes.into()], None),
-        TextReply::Parts(first, parts) => (first, Some(parts)),
+    let (queries, context) = (&call.router.queries, call.context.clone());
+    let parts = match request.language() {
+        v1::Language::Sql if request.start.is_none() && request.end.is_none() && request.step == 0 => {
+            queries.query_sql(context, sql_request(request)).await.map_err(|error| error.to_failure())?.into_data()
+        }
+        _ => match queries.query_text(context, text_query(&call.router, request)?).await? {
+            TextReply::Whole(bytes) => stream::iter([Ok(bytes.into())]).boxed(),
+            TextReply::Parts(first, rest) => stream::iter(first).map(Ok).chain(rest).boxed(),
+        },
     };
-    let parts = stream::iter(first).map(Ok).chain(stream::select_all(parts));
     Ok(parts.map(Some).chain(stream::iter([None])).map(move |next| match next {
         Some(Ok(part)) => Ok(v1::AskReply { part, ..Default::default() }),
         Some(Err(failure)) => Err(call.status(&failure)),
@@ -31,6 +36,16 @@ pub(super) async fn ask(
             Ok(v1::AskReply { end: true, staleness, session_token, ..Default::default() })
         }
     }))
+}
+
+fn sql_request(request: v1::AskRequest) -> SqlRequest {
+    let (text, format) = match (request.explain, request.json) {
+        (true, _) => (format!("EXPLAIN ANALYZE {}", request.text), AnswerFormat::Pretty),
+        (false, true) => (request.text, AnswerFormat::JsonLines),
+        (false, false) => (request.text, AnswerFormat::Csv),
+    };
+    let (input, session) = (SqlInput::Statement(text), SqlSession::of(&request.database));
+    SqlRequest { input, parameters: Parameters::None, session, format, describes_only: false }
 }
 
 fn text_query(router: &Services, request: v1::AskRequest) -> Result<TextQuery, Failure> {
@@ -70,8 +85,8 @@ fn text_query(router: &Services, request: v1::AskRequest) -> Result<TextQuery, F
             };
             Ok(TextQuery::influxql(query, explains))
         }
-        v1::Language::Unspecified => {
-            Err(Failure::new(Code::BadRequest, "the request names no language: flux, influxql or promql"))
+        v1::Language::Sql | v1::Language::Unspecified => {
+            Err(Failure::new(Code::BadRequest, "the request names no language: sql, flux, influxql or promql"))
         }
     }
 }

@@ -1,11 +1,13 @@
-//! The gRPC services: Data, Admin, Backups and OTLP, with health and reflection. They only convert requests, replies
-//! and failures.
+//! The gRPC services: Data, Admin, Backups, OTLP and Flight, with health and reflection. They only convert requests,
+//! replies and failures.
 
 mod admin; // calls of operators
 mod ask; // queries as text
 mod backups; // steps of backups, restores and recoveries
+mod bytes_codec; // messages as bytes
 mod consistency; // fields of bounds and sessions
 mod data; // writes, deletes and queries
+mod flight; // Arrow Flight and Flight SQL
 mod guard; // admission of calls
 mod health; // health checks
 mod otlp; // metrics of OpenTelemetry
@@ -34,6 +36,8 @@ use tower::layer::layer_fn;
 
 use crate::auth::{Caller, RequestContext};
 use crate::services::Services;
+
+pub(crate) use flight::FlightService;
 
 /// Silence after which the server sends a keep-alive ping to a client, and the longest time for the answer.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -88,6 +92,7 @@ pub(crate) async fn serve(router: Arc<Services>, listener: Box<dyn Listener>) ->
         .add_service(PrometheusServer::new(prometheus::PrometheusService(Arc::clone(&router))))
         .add_service(TasksServer::new(tasks::TasksService(Arc::clone(&router))))
         .add_service(otlp::OtlpService(Arc::clone(&router)))
+        .add_service(FlightService(Arc::clone(&router)))
         .add_service(AdminServer::new(admin::Admin(router)))
         .serve_with_incoming_shutdown(incoming(listener), stopped)
         .await

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::http;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures::StreamExt;
 use http_body_util::{BodyStream, StreamBody};
 use meridian_dialect::otlp::OtlpEncoding;
@@ -15,11 +15,12 @@ use meridian_types::{Code, Failure};
 use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsServiceResponse, metrics_service_server};
 use prost::Message;
 use tonic::body::Body;
-use tonic::codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::CompressionEncoding;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::{Request, Response, Status};
 
+use super::bytes_codec::BytesCodec;
 use super::consistency::AdmittedCall;
 use super::context;
 use crate::consistency::{ConsistencyRequest, RequestKind};
@@ -46,7 +47,7 @@ impl Service<http::Request<Body>> for OtlpService {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let method = ExportMethod(Arc::clone(&self.0));
-        let mut grpc = Grpc::new(ExportCodec)
+        let mut grpc = Grpc::new(BytesCodec)
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(self.0.config.otlp_grpc_bytes.try_into().unwrap_or(usize::MAX));
         // A request may be large, so it counts against the budget while it arrives.
@@ -82,12 +83,12 @@ pub(super) fn refusal(failure: &Failure) -> Status {
 struct ExportMethod(Arc<Services>);
 
 impl UnaryService<Bytes> for ExportMethod {
-    type Response = ExportMetricsServiceResponse;
+    type Response = Vec<u8>;
     type Future = BoxFuture<Response<Self::Response>, Status>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let router = Arc::clone(&self.0);
-        Box::pin(async move { export_in_session(&router, request).await })
+        Box::pin(async move { Ok(export_in_session(&router, request).await?.map(|reply| reply.encode_to_vec())) })
     }
 }
 
@@ -125,40 +126,4 @@ async fn export(call: &AdmittedCall, request: Request<Bytes>) -> Result<ExportMe
         writing.await
     });
     result.await.map(Into::into).map_err(|failed| failed.failure)
-}
-
-/// Leaves the request encoded.
-struct ExportCodec;
-
-impl Codec for ExportCodec {
-    type Encode = ExportMetricsServiceResponse;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Decoder for ExportCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(message.copy_to_bytes(message.remaining())))
-    }
-}
-
-impl Encoder for ExportCodec {
-    type Item = ExportMetricsServiceResponse;
-    type Error = Status;
-
-    fn encode(&mut self, reply: Self::Item, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        reply.encode(buffer).map_err(|error| Status::internal(error.to_string()))
-    }
 }

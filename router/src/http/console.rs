@@ -59,6 +59,7 @@ const ASSETS: &[ConsoleAsset] = embed![
     "explore/result.js",
     "explore/result_panel.js",
     "explore/schema.js",
+    "explore/sql.js",
     "explore/syntax.js",
     "explore/table.js",
     "explore/time.js",

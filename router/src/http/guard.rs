@@ -12,7 +12,7 @@ use meridian_types::{Access, Code, Failure};
 use super::answer::{Dialect, failure_response, write_response};
 use super::consistency::add_report;
 use super::routes::{ErrorFormat, Rule};
-use super::{HttpState, as_influxdb_1, influxql, nothing_here, otlp, prometheus, remote_write};
+use super::{HttpState, as_influxdb_1, influxdb3, influxql, nothing_here, otlp, prometheus, remote_write};
 use crate::auth::{Caller, Requirement};
 use crate::consistency::{ConsistencyRequest, admit_consistency};
 use crate::status::STATUS_WAIT_MAX;
@@ -80,6 +80,8 @@ pub(super) fn refusal(errors: ErrorFormat, headers: &HeaderMap, failure: Failure
         ErrorFormat::WriteV1 => as_influxdb_1(write_response(Dialect::V1, "", &Err(failure.into()))),
         ErrorFormat::WriteV2 => write_response(Dialect::V2, "", &Err(failure.into())),
         ErrorFormat::Influxql => as_influxdb_1(influxql::refusal(&failure, influxql::accepted_format(headers))),
+        ErrorFormat::Influxdb3 => influxdb3::refusal(&failure),
+        ErrorFormat::Flight => meridian_proto::status_of(&failure).into_http(),
         ErrorFormat::Prometheus => prometheus::refusal(failure),
         ErrorFormat::RemoteWrite => remote_write::refusal(&failure),
         ErrorFormat::Otlp => otlp::refusal(&failure, headers),

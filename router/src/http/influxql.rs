@@ -231,7 +231,7 @@ fn body_of(reply: TextReply, format: Format, is_pretty: bool) -> Body {
 }
 
 /// Fails the body, after the server has had a turn to write what it holds.
-async fn cut<T>(failure: Failure) -> Result<T, Failure> {
+pub(super) async fn cut<T>(failure: Failure) -> Result<T, Failure> {
     tokio::task::yield_now().await;
     Err(failure)
 }

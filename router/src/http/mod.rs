@@ -13,6 +13,7 @@ mod databases; // GET /api/databases
 mod delete; // POST /api/v2/delete
 mod flux; // POST /api/v2/query
 mod guard; // admission of requests
+mod influxdb3; // queries and databases under /api/v3
 mod influxql; // /query
 mod key; // Idempotency-Key
 mod openapi; // GET /api/openapi.json
@@ -26,7 +27,7 @@ mod routes; // routes with their roles
 mod status; // GET /api/status
 mod tasks; // /api/v2/tasks
 mod unread_body; // bodies that a handler has not read
-mod write; // POST /api/v2/write and /write
+mod write; // POST /api/v2/write, /write and /api/v3/write_lp
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -36,22 +37,25 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
+use axum::routing::post;
 use axum::{Extension, Router};
 use meridian_env::{Listener, UrlRest, serve_http};
 use meridian_types::Access::{Delete, Read, Write};
 use meridian_types::{Code, Failure, Timestamp};
+use tower::ServiceExt;
 use utoipa::IntoParams;
 use utoipa_axum::router::UtoipaMethodRouterExt;
 use utoipa_axum::routes;
 
 use self::openapi::prometheus::DatabaseParameters;
 use self::openapi::{DocumentCache, alias};
-use self::routes::ErrorFormat::{Influxql, Json, Otlp, Prometheus, RemoteWrite, WriteV1, WriteV2};
+use self::routes::ErrorFormat::{Flight, Influxdb3, Influxql, Json, Otlp, Prometheus, RemoteWrite, WriteV1, WriteV2};
 use self::routes::{Handlers, Routes, Rule, Rules};
 use crate::auth::Caller;
 use crate::auth::Requirement::{Admin, AnyRole, Nothing, Public, Role, Unserved};
 use crate::buffers::BufferPool;
 use crate::clip::clip;
+use crate::grpc::FlightService;
 use crate::ignored_input::IgnoredInputLog;
 use crate::services::Services;
 use crate::status::SharedPoll;
@@ -66,6 +70,8 @@ const IDLE_GRACE: Duration = Duration::from_mins(2);
 
 /// The path of Prometheus that is answered with the way to delete series here.
 const DELETE_SERIES: &str = "/api/v1/admin/tsdb/delete_series";
+/// The methods of Flight. Clients of InfluxDB 3 call them at the address to which they write.
+const FLIGHT: &str = "/arrow.flight.protocol.FlightService/{method}";
 
 const PROMETHEUS_READ: Rule = Rule::read(Role(Read), Prometheus);
 const REMOTE_WRITE: Rule = Rule::change(Role(Write), RemoteWrite);
@@ -109,6 +115,7 @@ pub(crate) async fn serve(services: Arc<Services>, listener: Box<dyn Listener>) 
         started: clock.wall(),
     });
     let paths = Router::from(handlers)
+        .route(FLIGHT, post(flight))
         .fallback(fallback)
         .method_not_allowed_fallback(fallback)
         .layer(from_fn_with_state(Arc::clone(&state), around_handler))
@@ -131,6 +138,13 @@ fn routes() -> Routes {
         .serve(influxdb_1(routes!(probes::ping)), probe)
         .serve(routes!(delete::v2), Rule::change(Role(Delete), Json))
         .serve(routes!(flux::query), Rule::read(Role(Read), Json))
+        .serve(routes!(write::v3), Rule::change(Role(Write), WriteV1))
+        .serve(routes!(influxdb3::sql), Rule::read(AnyRole, Influxdb3))
+        .serve(routes!(influxdb3::influxql), Rule::read(AnyRole, Influxdb3))
+        .serve(routes!(influxdb3::databases), Rule::read(AnyRole, Influxdb3))
+        .serve(routes!(influxdb3::create_database, influxdb3::drop_database), Rule::change(Admin, Influxdb3))
+        // Its handler is added beside these, because OpenAPI cannot describe it.
+        .not_found(&[Method::POST], FLIGHT, Rule::plain(AnyRole, Flight))
         .serve(routes!(buckets::organisations), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::list), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::create), Rule::change(Admin, Json))
@@ -229,6 +243,11 @@ fn as_influxdb_1(mut response: Response) -> Response {
     response
 }
 
+async fn flight(State(router): Shared, request: Request) -> Response {
+    let Ok(response) = FlightService(Arc::clone(&router.services)).oneshot(request.map(tonic::body::Body::new)).await;
+    response.into_response()
+}
+
 async fn fallback(State(router): Shared, method: Method, uri: Uri) -> Response {
     nothing_here(router.rules.of(&method, uri.path()), &uri)
 }
@@ -248,6 +267,7 @@ fn nothing_here(rule: Rule, uri: &Uri) -> Response {
     let failure = Failure::new(Code::NoSuchPath, if uri.path().ends_with(DELETE_SERIES) { deletes } else { &message });
     match rule.errors {
         Prometheus | RemoteWrite | Otlp => prometheus::refusal(failure),
-        Json | WriteV1 | WriteV2 | Influxql => answer::failure_response(&failure),
+        Influxdb3 => influxdb3::refusal(&failure),
+        Json | WriteV1 | WriteV2 | Influxql | Flight => answer::failure_response(&failure),
     }
 }

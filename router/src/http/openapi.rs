@@ -24,7 +24,9 @@ use utoipa_axum::router::UtoipaMethodRouter;
 
 use super::routes::{DATABASE_PREFIX, Rules};
 
-pub(super) use errors::{ErrorsV1, ErrorsV2, InfluxqlErrors, OtlpErrors, PrometheusErrors, RemoteWriteErrors};
+pub(super) use errors::{
+    ErrorsV1, ErrorsV2, ErrorsV3, InfluxqlErrors, OtlpErrors, PrometheusErrors, RemoteWriteErrors,
+};
 
 /// The text of the document, once it has been asked for.
 pub(super) type DocumentCache = Arc<OnceLock<Bytes>>;
@@ -39,8 +41,8 @@ pub(super) type DocumentCache = Arc<OnceLock<Bytes>>;
     ),
     servers((url = "..", description = "The router that serves this document, with any path prefix of a proxy.")),
     tags(
-        (name = "Write", description = "Line protocol and deletes, as in InfluxDB 1 and 2."),
-        (name = "Query", description = "InfluxQL and Flux."),
+        (name = "Write", description = "Line protocol and deletes, as in InfluxDB 1, 2 and 3."),
+        (name = "Query", description = "SQL, InfluxQL and Flux."),
         (name = "Prometheus", description = "PromQL, lists, remote write and remote read."),
         (name = "OpenTelemetry", description = "Metrics by OTLP."),
         (name = "Databases", description = "Databases, also as the buckets of InfluxDB 2."),

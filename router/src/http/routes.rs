@@ -36,6 +36,9 @@ pub(super) enum ErrorFormat {
     WriteV1,
     WriteV2,
     Influxql,
+    Influxdb3,
+    /// A status of gRPC.
+    Flight,
     Prometheus,
     RemoteWrite,
     Otlp,

@@ -1,5 +1,5 @@
-//! `POST /api/v2/write` and `POST /write`. They take line protocol, and return `204` or an error in the client's
-//! dialect.
+//! `POST /api/v2/write`, `/write` and `/api/v3/write_lp`. They take line protocol, and return `204` or an error in the
+//! client's dialect.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use meridian_dialect::encoding;
-use meridian_dialect::line_protocol::Precision;
+use meridian_dialect::line_protocol::{Precision, in_nanoseconds};
+use meridian_env::{Class, run};
 use meridian_types::{Access, Code, Failure, split_policy};
 use utoipa::{IntoParams, IntoResponses};
 
@@ -50,6 +51,8 @@ struct WriteTarget {
     database: String,
     /// `None` if the request gives none.
     precision: Option<Precision>,
+    /// True if each time has the unit in which it is closest to the present.
+    guesses_units: bool,
     ignored: IgnoredInput,
 }
 
@@ -66,7 +69,7 @@ struct LinesStored;
     responses(LinesStored, ErrorsV2),
 )]
 pub(super) async fn v2(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
-    handle(Dialect::V2, router, caller, request).await
+    handle((Dialect::V2, "write_v2"), target(Dialect::V2, request.uri()), router, caller, request).await
 }
 
 /// Writes line protocol, as InfluxDB 1 does.
@@ -77,36 +80,50 @@ pub(super) async fn v2(State(router): Shared, Extension(caller): Peer, request: 
     responses(LinesStored, ErrorsV1),
 )]
 pub(super) async fn v1(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
-    handle(Dialect::V1, router, caller, request).await
+    handle((Dialect::V1, "write_v1"), target(Dialect::V1, request.uri()), router, caller, request).await
 }
 
-async fn handle(dialect: Dialect, router: Arc<HttpState>, caller: Arc<Caller>, request: Request) -> Response {
-    let endpoint = endpoint_of(dialect);
+/// Writes line protocol, as InfluxDB 3 does.
+#[utoipa::path(
+    post, path = "/api/v3/write_lp", operation_id = "write_v3", tag = "Write",
+    params(
+        ("db" = String, Query, description = "The database.", example = "demo"),
+        ("precision" = Option<String>, Query,
+            description = "`nanosecond`, `microsecond`, `millisecond`, `second`, or the default `auto`."),
+        IdempotencyHeader, GzipHeader, TraceHeader,
+    ),
+    request_body(content = String, example = "sensors,city=oslo temperature=3.5"),
+    responses(LinesStored, ErrorsV1),
+)]
+pub(super) async fn v3(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
+    // Its errors have the form of InfluxDB 1's.
+    handle((Dialect::V1, "write_v3"), target_v3(request.uri()), router, caller, request).await
+}
+
+async fn handle(
+    (dialect, endpoint): (Dialect, &'static str),
+    target: Result<WriteTarget, Failure>,
+    router: Arc<HttpState>,
+    caller: Arc<Caller>,
+    request: Request,
+) -> Response {
     let (database, trace) = (tracing::field::Empty, tracing::field::Empty);
     let span = tracing::info_span!("write", endpoint, peer = %caller.peer.address, database, trace);
-    let target = target(dialect, request.uri());
     let named = target.as_ref().map(|target| target.database.clone()).unwrap_or_default();
     // Pinned here, or each wrapper would hold and copy the whole future again.
-    let writing = pin!(write(dialect, &router, caller, target, request));
+    let writing = pin!(write(endpoint, &router, caller, target, request));
     let result = router.writes.counted(endpoint, span, writing).await;
     answer::write_response(dialect, &named, &result)
 }
 
-fn endpoint_of(dialect: Dialect) -> &'static str {
-    match dialect {
-        Dialect::V1 => "write_v1",
-        Dialect::V2 => "write_v2",
-    }
-}
-
 async fn write(
-    dialect: Dialect,
+    endpoint: &'static str,
     router: &Arc<HttpState>,
     caller: Arc<Caller>,
     target: Result<WriteTarget, Failure>,
     request: Request,
 ) -> Result<WriteSummary, FailedWrite> {
-    let WriteTarget { database, precision, mut ignored } = target?;
+    let WriteTarget { database, precision, guesses_units, mut ignored } = target?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = traceparent(&parts.headers);
@@ -116,9 +133,13 @@ async fn write(
     tracing::Span::current().record("database", &database);
     router.writes.admit_write(&context, &database).await?;
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
-    let (body, _held) =
+    let (mut body, mut held) =
         body::read(router, &context, &parts.headers, body, &mut ignored).await.map_err(Failure::from)?;
-    router.ignored_input.note(endpoint_of(dialect), &context.caller, &ignored);
+    if guesses_units {
+        held.add(body.len())?;
+        body = run(&*router.env.work, Class::Parse, move || in_nanoseconds(&body)).await.into();
+    }
+    router.ignored_input.note(endpoint, &context.caller, &ignored);
     let (sent, source) = (body.clone(), Source::Lines { body, precision });
     // A frame has one request id, and belongs to one trace.
     let mut written = match (ids, traceparent) {
@@ -140,14 +161,36 @@ fn target(dialect: Dialect, uri: &Uri) -> Result<WriteTarget, Failure> {
     let mut ignored = std::mem::take(&mut parameters.ignored);
     let database = database_name(dialect, &parameters, &mut ignored)?;
     let (precision, units) = match (dialect, parameters.text("precision")) {
-        (_, "") => return Ok(WriteTarget { database, precision: None, ignored }),
+        (_, "") => return Ok(WriteTarget { database, precision: None, guesses_units: false, ignored }),
         (Dialect::V1, text) => (Precision::from_v1(text), "n u ms s m h"),
         (Dialect::V2, text) => (Precision::from_v2(text), "ns us ms s"),
     };
     let precision = precision.ok_or_else(|| {
         bad_request(format!("precision {:?} is not known: use one of {units}", clip(parameters.text("precision"), 32)))
     })?;
-    Ok(WriteTarget { database, precision: Some(precision), ignored })
+    Ok(WriteTarget { database, precision: Some(precision), guesses_units: false, ignored })
+}
+
+fn target_v3(uri: &Uri) -> Result<WriteTarget, Failure> {
+    let known = KnownParameters { used: &["db", "precision", "accept_partial"], inert: &["no_sync"], refused: &[] };
+    let mut parameters = Parameters::ignoring_unknown(uri, known)?;
+    if parameters.given("accept_partial").is_some() && !parameters.switch("accept_partial")? {
+        return Err(bad_request("accept_partial=false is not supported: valid lines are always stored".into()));
+    }
+    let mut ignored = std::mem::take(&mut parameters.ignored);
+    let database = database_name(Dialect::V1, &parameters, &mut ignored)?;
+    let text = parameters.given("precision").unwrap_or("auto");
+    let precision = match text {
+        "auto" | "nanosecond" => Precision::Nanos,
+        "microsecond" => Precision::Micros,
+        "millisecond" => Precision::Millis,
+        "second" => Precision::Seconds,
+        _ => Precision::from_v2(text).ok_or_else(|| {
+            let units = "auto nanosecond microsecond millisecond second";
+            bad_request(format!("precision {:?} is not known: use one of {units}", clip(text, 32)))
+        })?,
+    };
+    Ok(WriteTarget { database, precision: Some(precision), guesses_units: text == "auto", ignored })
 }
 
 /// Each path also takes the parameters of the other. If they contradict its own, they are ignored, as in InfluxDB.

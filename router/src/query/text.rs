@@ -7,6 +7,7 @@ mod catalogue; // the map of the cluster, as queries see it
 mod change; // changes that statements ask for
 mod explain; // what runs where
 mod open_scans; // scans that a query has begun
+mod sql; // SQL, which runs in other processes
 
 use std::sync::Arc;
 
@@ -25,6 +26,8 @@ use super::{AnswerStream, Query, QueryDriver, QueryService, QuerySummary, comput
 use crate::auth::RequestContext;
 use catalogue::MapCatalogue;
 use open_scans::OpenScans;
+
+pub(crate) use sql::{SqlAnswer, SqlPart, SqlWorkers};
 
 /// Answers up to this size are complete before their first byte is sent.
 const WHOLE_BYTES_MAX: usize = 1 << 20;
@@ -303,8 +306,8 @@ fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryR
     Ok((run, request))
 }
 
-async fn change(
-    driver: &mut QueryDriver<'_, Bytes>,
+async fn change<T: Send>(
+    driver: &mut QueryDriver<'_, T>,
     catalogue: &MapCatalogue,
     change: Change,
 ) -> Result<RunInput, Failure> {

@@ -8,7 +8,7 @@ import { assertAccessible, ConsoleHarness, tabTo, until } from "./harness.js";
 
 const ODD = `<img src=x> "it's", 온도 \${a} $timeFilter \\d`;
 const ODD_DATABASE = "공장 #1 & (a+b)";
-const LANGUAGES = ["influxql", "flux", "promql"];
+const LANGUAGES = ["influxql", "sql", "flux", "promql"];
 const CHART_QUERY = "SELECT temperature FROM sensors WHERE $timeFilter GROUP BY city";
 let harness;
 

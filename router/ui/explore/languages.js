@@ -3,6 +3,7 @@
 import * as flux from "./flux.js";
 import * as influxql from "./influxql.js";
 import * as promql from "./promql.js";
+import * as sql from "./sql.js";
 
 /** @import { ResultDecoder } from "./result.js" */
 /** @import { Substitution } from "./syntax.js" */
@@ -34,4 +35,4 @@ import * as promql from "./promql.js";
  */
 
 /** @type {Record<string, QueryLanguage>} */
-export const LANGUAGES = { influxql, flux, promql };
+export const LANGUAGES = { influxql, sql, flux, promql };

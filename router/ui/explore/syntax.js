@@ -37,7 +37,7 @@ export function tokenize(text, pattern) {
 /**
  * @param {string} text
  * @param {string} mark
- * @returns {string} The text between quotation marks, with the escapes that all three languages read.
+ * @returns {string} The text between quotation marks, with the escapes that all languages but SQL read.
  */
 export function quoted(text, mark = '"') {
   const escaped = text.replaceAll("\\", "\\\\").replaceAll(mark, `\\${mark}`).replaceAll("\n", "\\n");

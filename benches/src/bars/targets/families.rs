@@ -76,6 +76,15 @@ pub(super) const CONNECT: Bar = Bar {
     measure: Measure::Connect,
     command: "bars --only connect",
 };
+pub(super) const SQL: Bar = Bar {
+    key: "sql_long_ratio",
+    name: "SQL: latency by InfluxQL's, worst type over 20 ms",
+    rule: Rule::AtMost,
+    bar: 1.2,
+    aim: 1.0,
+    measure: Measure::Sql,
+    command: "bars --only sql",
+};
 pub(super) const BASELINE: Bar = Bar {
     key: "baseline_frames_cpu_ratio",
     name: "frames: CPU by an earlier binary's",

@@ -71,18 +71,10 @@ pub(crate) async fn engines(
     if started.is_empty() {
         return Ok(Vec::new());
     }
-    let tags = write_rows(&dir.join(sql::CSV), shape, start)?;
-    let (mut peers, count) = (Vec::new(), format!("SELECT {} FROM {CPU}", values("count", 1)));
+    let (tags, mut peers) = (write_rows(dir, shape, start)?, Vec::new());
     for (engine, mut python) in started {
-        let name = engine.name();
-        let failed = |why| PeersError::Engine(name, why);
-        for statement in engine.load(&tags) {
-            python.run(env, &statement).await.map_err(failed)?;
-        }
-        let (_, counted) = python.ask(env, &count, false).await.map_err(failed)?;
-        if counted.sum != shape.rows() as f64 {
-            return Err(PeersError::Miscounted { name, sent: shape.rows(), found: counted.sum });
-        }
+        let failed = |why| PeersError::Engine(engine.name(), why);
+        load(env, engine, &mut python, &tags, shape).await?;
         let mut bytes = None;
         if let Some((make, ask, remove)) = engine.small(&tags) {
             for statement in make {
@@ -96,9 +88,37 @@ pub(crate) async fn engines(
     Ok(peers)
 }
 
-/// Writes all rows as CSV, and returns the names of their tags. Works on this thread, because nothing under way waits
-/// for it.
-fn write_rows(path: &Path, shape: &Shape, start: Timestamp) -> Result<Vec<&'static str>, PeersError> {
+/// Makes the folder for the files of engines. It must outlive them.
+pub(super) fn folder(parent: &Path) -> Result<tempfile::TempDir, PeersError> {
+    let made = tempfile::Builder::new().prefix("meridian-benches-sql-").tempdir_in(parent);
+    made.map_err(|why| PeersError::Files { path: parent.to_owned(), why })
+}
+
+/// Has an engine load the file of [`write_rows`], and count its rows.
+pub(super) async fn load(
+    env: &Env,
+    engine: sql::Engine,
+    python: &mut Python,
+    tags: &[&str],
+    shape: &Shape,
+) -> Result<(), PeersError> {
+    let name = engine.name();
+    let failed = |why| PeersError::Engine(name, why);
+    for statement in engine.load(tags) {
+        python.run(env, &statement).await.map_err(failed)?;
+    }
+    let count = format!("SELECT {} FROM {CPU}", values("count", 1));
+    let (_, counted) = python.ask(env, &count, false).await.map_err(failed)?;
+    match counted.sum == shape.rows() as f64 {
+        true => Ok(()),
+        false => Err(PeersError::Miscounted { name, sent: shape.rows(), found: counted.sum }),
+    }
+}
+
+/// Writes all rows as CSV into the folder of the engines, and returns the names of their tags. Works on this thread,
+/// because nothing under way waits for it.
+pub(super) fn write_rows(dir: &Path, shape: &Shape, start: Timestamp) -> Result<Vec<&'static str>, PeersError> {
+    let path = &dir.join(sql::CSV);
     let walk = || Walk::new(shape, start, INTERVAL_NANOS).map_err(LoadError::from);
     let (mut first, rows) = (walk()?, walk()?);
     let (host, _) = first.next_row().expect("a shape has a row");
@@ -133,7 +153,7 @@ mod tests {
         let path = dir.path().join(sql::CSV);
         let shape = Shape { source: Source::Cpu, series: 2, fields: 10, rows_per_batch: 1, points: 60, seed: 1 };
         let start = Timestamp::new(HOUR_NANOS).expect("in range");
-        let tags = write_rows(&path, &shape, start).expect("a disk");
+        let tags = write_rows(dir.path(), &shape, start).expect("a disk");
         assert_eq!((tags[0], tags[9]), ("hostname", "service_environment"));
         #[expect(clippy::disallowed_methods, reason = "looks at a file for other programs")]
         let text = std::fs::read_to_string(&path).expect("it is there");

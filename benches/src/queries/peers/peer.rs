@@ -12,6 +12,7 @@ use super::digest::Digest;
 use super::python::{Python, PythonError};
 use super::sql::Engine;
 use super::{influxql, promql};
+use crate::queries::ask::AskError;
 use crate::queries::draw::Drawn;
 use crate::queries::kinds::Want;
 use crate::queries::reference::Reference;
@@ -26,6 +27,9 @@ pub(crate) enum PeerError {
     /// The server failed.
     #[error(transparent)]
     Server(#[from] ServerError),
+    /// Meridian failed over gRPC.
+    #[error(transparent)]
+    Grpc(#[from] AskError),
     /// The engine failed.
     #[error(transparent)]
     Python(#[from] PythonError),
@@ -91,9 +95,7 @@ impl Peer {
             Side::Sql { engine: Engine::DuckDb, .. } => {
                 "in the process that asks; until the result is tuples of Python, of high-cpu an Arrow table"
             }
-            Side::Sql { engine: Engine::ClickHouse, .. } => {
-                "in the process that asks, a MergeTree; until the result is an Arrow table of Python"
-            }
+            Side::Sql { .. } => "in the process that asks, a MergeTree; until the result is an Arrow table of Python",
         }
     }
 
@@ -141,7 +143,7 @@ pub(super) async fn influxql(
 
 /// Sends a query over a connection that is opened before the clock starts. The answer is parsed after the clock has
 /// stopped.
-async fn get(
+pub(super) async fn get(
     env: &Env,
     talk: &mut Talk,
     path: &str,

@@ -1,5 +1,5 @@
-//! Translates the query types into SQL for DuckDB and for ClickHouse, with the statements that make and fill their one
-//! table. Pure.
+//! Translates the query types into SQL for DuckDB, ClickHouse and Meridian, with the statements that make and fill the
+//! one table of the first two. Pure.
 //!
 //! The queries are those of TSBS for ClickHouse, but tags are columns of the table itself. Both engines get the same
 //! form of `lastpoint`, because the one that TSBS has for PostgreSQL sorts the whole table in DuckDB.
@@ -22,6 +22,8 @@ pub(crate) enum Engine {
     DuckDb,
     /// ClickHouse in process, as chdb.
     ClickHouse,
+    /// A cluster that has the rows already, asked by Flight.
+    Meridian,
 }
 
 pub(crate) const ENGINES: [Engine; 2] = [Engine::DuckDb, Engine::ClickHouse];
@@ -32,13 +34,14 @@ impl Engine {
         match self {
             Self::DuckDb => "DuckDB",
             Self::ClickHouse => "chdb",
+            Self::Meridian => "Meridian",
         }
     }
 
     /// Returns the command that installs it.
     pub(crate) fn remedy(self) -> &'static str {
         match self {
-            Self::DuckDb => "pip install duckdb pyarrow, or name a Python that has them with --python",
+            Self::DuckDb | Self::Meridian => "pip install duckdb pyarrow, or name a Python that has them with --python",
             Self::ClickHouse => "pip install chdb pyarrow, or name a Python that has them with --python",
         }
     }
@@ -66,11 +69,19 @@ impl Engine {
                 let above = format!("{} > {threshold}", field_name(0));
                 format!("SELECT * FROM {CPU}{}", self.filter(drawn, Some(above)))
             }
+            Want::NewestRows if self == Self::Meridian => {
+                format!("SELECT DISTINCT ON ({HOST_TAG}) * FROM {CPU} ORDER BY {HOST_TAG}, time DESC")
+            }
             Want::NewestRows => format!(
                 "SELECT * FROM {CPU} WHERE ({HOST_TAG}, time) IN \
                  (SELECT {HOST_TAG}, max(time) FROM {CPU} GROUP BY {HOST_TAG}) ORDER BY {HOST_TAG}"
             ),
         }
+    }
+
+    /// Returns the query for all rows of its hosts and range.
+    pub(crate) fn all_rows(self, drawn: &Drawn) -> String {
+        format!("SELECT * FROM {CPU}{}", self.filter(drawn, None))
     }
 
     /// Returns the statements that make the table and fill it from [`CSV`], which has these tags. The table is then
@@ -97,6 +108,7 @@ impl Engine {
                 format!("INSERT INTO {CPU} SELECT * FROM file('{CSV}', 'CSVWithNames')"),
                 format!("OPTIMIZE TABLE {CPU} FINAL"),
             ],
+            Self::Meridian => Vec::new(),
         }
     }
 
@@ -104,7 +116,7 @@ impl Engine {
     /// statement that removes it again. `None` if the engine does not report bytes. Of the codecs that ClickHouse has
     /// for such columns, these take the least.
     pub(crate) fn small(self, tags: &[&str]) -> Option<(Vec<String>, String, String)> {
-        if self == Self::DuckDb {
+        if self != Self::ClickHouse {
             return None;
         }
         let packed = |of: &str| format!("{of} CODEC(DoubleDelta, ZSTD)");
@@ -124,8 +136,8 @@ impl Engine {
     /// Returns the expression for the window of a row, and the name of that column.
     fn window(self, every: i64) -> (&'static str, &'static str) {
         match (self, every == MINUTE_NANOS) {
-            (Self::DuckDb, true) => ("date_trunc('minute', time)", "minute"),
-            (Self::DuckDb, false) => ("date_trunc('hour', time)", "hour"),
+            (Self::DuckDb | Self::Meridian, true) => ("date_trunc('minute', time)", "minute"),
+            (Self::DuckDb | Self::Meridian, false) => ("date_trunc('hour', time)", "hour"),
             (Self::ClickHouse, true) => ("toStartOfMinute(time)", "minute"),
             (Self::ClickHouse, false) => ("toStartOfHour(time)", "hour"),
         }
@@ -144,6 +156,7 @@ impl Engine {
         match self {
             Self::DuckDb => format!("make_timestamp({})", ceil(1_000)),
             Self::ClickHouse => format!("toDateTime({}, 'UTC')", ceil(1_000_000_000)),
+            Self::Meridian => format!("'{time}'"),
         }
     }
 }

@@ -115,6 +115,7 @@ impl Parts for Children {
             format!("--nodes={}", config.nodes.join(",")),
             format!("--http={}", config.http),
             format!("--grpc={}", config.grpc),
+            format!("--postgres={}", config.postgres.as_deref().unwrap_or_default()),
             format!("--auto-create-databases={}", config.auto_create_databases),
             format!("--prometheus-database={}", config.prometheus_database),
             format!("--ignore-tenant-headers={}", config.ignores_tenant_headers),

@@ -1,5 +1,5 @@
-//! `meridian query --flux`, `--influxql` and `--promql`: sends the text of a query, and prints the answer. For people,
-//! CSV becomes tables.
+//! `meridian query --sql`, `--flux`, `--influxql` and `--promql`: sends the text of a query, and prints the answer. For
+//! people, CSV becomes tables.
 
 use meridian_proto::v1;
 use meridian_tabular::{BYTE_ORDER_MARK, OutputZone};
@@ -22,6 +22,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let (database, explains) = (request.database.clone(), request.explain);
     let has_samples = request.language() == v1::Language::Promql && !explains;
+    let is_one_table = request.language() == v1::Language::Sql;
     let mut data = server.data().await?;
     let failed = |failure| about_database(failure, &database);
     let mut parts = server.ask(data.ask(server.timed(request))).await.map_err(failed)?.into_inner();
@@ -43,7 +44,7 @@ pub(super) async fn run(
         if part.end {
             match has_samples {
                 true => promql::print(&text, format, zone)?,
-                false => output::print(tables(&text))?,
+                false => output::print(tables(&text, is_one_table))?,
             }
             say_staleness(part.staleness);
             return Ok(());
@@ -52,7 +53,7 @@ pub(super) async fn run(
 }
 
 /// Turns CSV into tables, one for each header. An empty line stands between them.
-fn tables(text: &[u8]) -> Vec<u8> {
+fn tables(text: &[u8], is_one: bool) -> Vec<u8> {
     let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
     let table = |block: &str| {
         let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(block.as_bytes());
@@ -61,10 +62,13 @@ fn tables(text: &[u8]) -> Vec<u8> {
         let rows: Vec<Vec<String>> =
             reader.records().filter_map(Result::ok).map(|row| row.iter().map(str::to_owned).collect()).collect();
         // Flux begins each line with an empty cell.
-        let first = usize::from(headings.first().is_some_and(String::is_empty));
+        let first = usize::from(!is_one && headings.first().is_some_and(String::is_empty));
         let headings: Vec<_> = headings[first..].iter().map(|name| table::text(name)).collect();
         table::render(&headings, rows.into_iter().map(|row| row[first.min(row.len())..].to_vec()))
     };
+    if is_one && !text.is_empty() {
+        return table(&text).into_bytes();
+    }
     let blocks = text.split("\n\n").map(str::trim).filter(|block| !block.is_empty());
     blocks.map(table).collect::<Vec<_>>().join("\n").into_bytes()
 }
@@ -77,10 +81,10 @@ mod tests {
     fn people_see_tables() {
         let flux = "\r\n,result,table,_value,host\r\n,_result,0,1,a\r\n,_result,1,25,b\r\n\r\n\
                     ,result,table,x\r\n,y,0,\"a\nb\"\r\n\r\n";
-        let text = String::from_utf8(tables(flux.as_bytes())).expect("text");
+        let text = String::from_utf8(tables(flux.as_bytes(), false)).expect("text");
         let expected = "result   table  _value  host\n_result  0      1       a\n_result  1      25      b\n\n\
                         result  table  x\ny       0      a\\nb\n";
         assert_eq!(text, expected);
-        assert!(tables(b"\r\n").is_empty());
+        assert!(tables(b"\r\n", false).is_empty());
     }
 }

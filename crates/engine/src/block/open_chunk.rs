@@ -27,6 +27,11 @@ impl<'a> OpenChunk<'a> {
         self.span
     }
 
+    /// Returns the number of rows.
+    pub(crate) fn rows(&self) -> usize {
+        self.body.rows()
+    }
+
     /// Decodes the columns of `projection`.
     pub(crate) fn decode(&self, projection: Projection<'_>) -> Result<Chunk, Corruption> {
         Ok(self.decode_with_statistics(projection)?.chunk)

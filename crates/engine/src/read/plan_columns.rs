@@ -1,12 +1,12 @@
 //! Binds the fields of a plan to the columns of one stored measurement.
 
-use meridian_query::{Plan, RowStatistics, SeriesQuota, SeriesRows};
-use meridian_types::{FieldType, metrics};
+use meridian_query::{Column, Plan, ROW_FIELD, RowStatistics, SeriesQuota, SeriesRows, Values};
+use meridian_types::{FieldType, TimeRange, metrics};
 
 use crate::field_column::FieldColumn;
 use crate::identity::SeriesIdentity;
 use crate::index::scope::SeriesScope;
-use crate::merge::MergedRows;
+use crate::merge::{MergedRows, VisibleChunk};
 use crate::read::conditions::Conditions;
 use crate::read::pushdown::Pushdown;
 
@@ -33,7 +33,8 @@ impl PlanColumns {
         let fields: Vec<_> = plan.read_fields().map(|(name, kind)| column_of(scope, name, kind)).collect();
         let columns = fields.iter().flatten().flat_map(|column| column.columns());
         let mut numbers: Vec<u16> = columns.map(|(number, _)| number).collect();
-        if numbers.is_empty() {
+        let row_field = plan.read_fields().position(|field| field == (ROW_FIELD, FieldType::Bool));
+        if numbers.is_empty() && row_field.is_none() {
             return None;
         }
         numbers.sort_unstable();
@@ -44,13 +45,14 @@ impl PlanColumns {
             .filter_map(|(condition, kind)| Some((column_of(scope, &condition.field, *kind)?, condition.clone())))
             .filter(|(column, _)| column.integers.is_none());
         let are_in_one = fields.iter().flatten().all(|column| column.integers.is_none());
-        let quota = SeriesQuota::of(plan, |field| fields[field].is_some());
+        let quota = SeriesQuota::of(plan, |field| fields[field].is_some() || row_field == Some(field));
         Some(Self {
             numbers,
             texts: texts.map(|column| column.number).collect(),
             pushdown: Pushdown {
                 conditions: Conditions::new(conditions.collect()),
                 rule: plan.statistics_rule().filter(|_| are_in_one).map(|rule| (rule, fields.clone())),
+                row_field,
                 skips_stale_markers: plan.skips_stale_markers() && (scope.is_metric || !plan.includes_metric),
             },
             newest_first: quota.as_ref().map_or(plan.descending, |quota| quota.newest_first),
@@ -65,6 +67,15 @@ impl PlanColumns {
         match all {
             [_, metric] if series.is_of_metric() => metric,
             _ => &all[0],
+        }
+    }
+
+    /// Merges the chunks of a series.
+    pub(super) fn merge(&self, parts: Vec<VisibleChunk>, range: TimeRange) -> MergedRows {
+        // Only the value of a metric tells a sample from a stale marker.
+        match self.pushdown.row_field.is_some() && !self.pushdown.skips_stale_markers {
+            true => MergedRows::all(parts, range),
+            false => MergedRows::new(parts, range, &self.numbers),
         }
     }
 
@@ -85,6 +96,9 @@ impl PlanColumns {
         let mut rows = SeriesRows { key, times, columns, known };
         if self.pushdown.skips_stale_markers {
             rows.drop_stale_markers();
+        }
+        if let Some(field) = self.pushdown.row_field.filter(|_| !rows.times.is_empty()) {
+            rows.columns[field] = Some(Column::Bool(Values::dense(vec![true; rows.times.len()])));
         }
         (!rows.times.is_empty() || !rows.known.is_empty()).then_some(rows)
     }

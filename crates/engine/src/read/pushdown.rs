@@ -5,6 +5,7 @@
 //! overwrite them.
 
 use meridian_query::{FieldStatistics, RowStatistics, StatisticsRule};
+use meridian_types::Value;
 
 use crate::block::{Corruption, OpenChunk, Projection};
 use crate::chunk::Chunk;
@@ -18,6 +19,8 @@ pub(crate) struct Pushdown {
     /// Decides whether statistics are enough for the aggregates. Has the columns that these read. `None` if the
     /// aggregates always need single rows.
     pub(crate) rule: Option<(StatisticsRule, Vec<Option<FieldColumn>>)>,
+    /// Place of [`meridian_query::ROW_FIELD`] among those columns.
+    pub(crate) row_field: Option<usize>,
     /// True if stale markers are absent. Statistics count them like any NaN, so a chunk with a NaN is then decoded.
     pub(crate) skips_stale_markers: bool,
 }
@@ -61,9 +64,14 @@ impl Pushdown {
             Some(column) => chunk.statistics(column).map(Some),
             None => Some(None),
         };
-        let columns: Vec<Option<FieldStatistics>> = columns.iter().map(statistics).collect::<Option<_>>()?;
+        let mut columns: Vec<Option<FieldStatistics>> = columns.iter().map(statistics).collect::<Option<_>>()?;
         if self.skips_stale_markers && columns.iter().flatten().any(FieldStatistics::has_nan) {
             return None;
+        }
+        if let Some(field) = self.row_field {
+            let (count, is_there) = (chunk.rows() as u64, || Value::Bool(true));
+            let (min, max, ends) = (is_there(), is_there(), Some((is_there(), is_there())));
+            columns[field] = Some(FieldStatistics { count, numbers: count, min, max, ends, sum: None });
         }
         let suffices = columns.iter().any(Option::is_some) && rule.suffices(&columns);
         suffices.then_some(RowStatistics { first, last, columns })

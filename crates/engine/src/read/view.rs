@@ -15,7 +15,6 @@ use crate::block::{Precision, Projection};
 use crate::error::StoreError;
 use crate::index::cold::ColdSeries;
 use crate::index::series_list::ViewedSeries;
-use crate::merge::MergedRows;
 use crate::read::parts::{occupied_range, split, split_newest_first, split_oldest_first};
 use crate::read::plan_columns::PlanColumns;
 use crate::read::{ReadLimit, SeriesChunks, SeriesReader, Sources, after_cutoff};
@@ -245,7 +244,7 @@ impl View {
     pub fn read(mut self) -> Reading {
         let failure = self.load_cold().err();
         let Self { range, columns, series, sources, .. } = self;
-        let width = columns.iter().map(|columns| columns.numbers.len()).max().unwrap_or(1);
+        let width = columns.iter().map(|columns| columns.numbers.len()).fold(1, usize::max);
         let rows_max = (PART_CELLS / width as u64).max(PART_ROWS_MIN);
         let are_short = sources.rows() <= rows_max;
         let series = series.into_iter();
@@ -444,7 +443,7 @@ impl Reading {
             range = if newest_first { newer } else { older };
             open.parts.push_front(if newest_first { older } else { newer });
         }
-        let merged = MergedRows::new(rows, range, &columns.numbers);
+        let merged = columns.merge(rows, range);
         Ok(columns.rows(series.identity(), &merged, statistics).map_or(Step::Nothing, Step::Rows))
     }
 }

@@ -20,6 +20,7 @@ mod text_file;
 mod tls;
 mod usage;
 mod work;
+mod workers;
 
 use std::io;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub use memory::use_small_pages;
 pub use process::Process;
 pub use text_file::{read_text, replace_text};
 pub use tls::{CertificateAuthority, HttpsDialer, KeyedCertificate, TlsFiles, certificate_host, tls};
+pub use workers::{confine_as_worker, workers};
 
 /// Most files that stay open for reading, however high the limit is. More would make no read faster.
 const READ_FILES_MAX: u64 = 4_096;
@@ -63,6 +65,7 @@ pub fn env_with_threads(threads: usize) -> io::Result<Env> {
         rng: Rng::from_system(),
         tasks: Tasks::real(),
         work: Arc::new(work::ThreadPools::start(threads.max(1))?),
+        sql_workers: None,
         kv_stores: catalogues(),
         usage: usage::usage,
         resident_bytes: usage::resident_bytes,

@@ -36,7 +36,9 @@ pub use self::issue::{CertificateAuthority, KeyedCertificate, certificate_host};
 
 /// Protocols that a port offers in the handshake, which fails for a client that asks only for others.
 const GRPC_PROTOCOLS: &[&str] = &["h2"];
-const HTTP_PROTOCOLS: &[&str] = &["http/1.1", "http/1.0"];
+/// `h2` is for Flight. It comes last, so that clients which also speak HTTP/1.1 go on using that.
+const HTTP_PROTOCOLS: &[&str] = &["http/1.1", "http/1.0", "h2"];
+const POSTGRES_PROTOCOLS: &[&str] = &["postgresql"];
 
 /// Files from which a process takes its certificates and CAs.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -107,6 +109,7 @@ struct ServerConfigs {
     node: Arc<ServerConfig>,
     router_grpc: Arc<ServerConfig>,
     router_http: Arc<ServerConfig>,
+    router_postgres: Arc<ServerConfig>,
 }
 
 impl Folders {
@@ -147,6 +150,12 @@ impl Folders {
             router_grpc: server_config(public, Arc::clone(&callers), GRPC_PROTOCOLS, provider)?,
             // A browser would ask its user for a certificate.
             router_http: server_config(public, WebPkiClientVerifier::no_client_auth(), HTTP_PROTOCOLS, provider)?,
+            router_postgres: server_config(
+                public,
+                WebPkiClientVerifier::no_client_auth(),
+                POSTGRES_PROTOCOLS,
+                provider,
+            )?,
             callers,
         })
     }
@@ -189,6 +198,7 @@ impl Tls for RustlsFiles {
         let config = self.configs().server.as_ref().map(|server| match port {
             Port::RouterHttp | Port::NodeHttp => Arc::clone(&server.router_http),
             Port::RouterGrpc => Arc::clone(&server.router_grpc),
+            Port::RouterPostgres => Arc::clone(&server.router_postgres),
             Port::NodeData | Port::NodeRaft => Arc::clone(&server.node),
         });
         Box::pin(async move {

@@ -112,6 +112,7 @@ impl SimHost {
             tasks: Tasks::simulated(),
             work: work(&rng),
             rng: rng.child("env"),
+            sql_workers: None,
             kv_stores: self.kv_stores.mount(),
             usage: || None,
             resident_bytes: || None,

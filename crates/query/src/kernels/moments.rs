@@ -34,13 +34,14 @@ impl Moments {
     }
 
     /// Takes back a value that was added with its square, which must be finite.
-    pub(super) fn remove_squared(&mut self, value: f64) {
+    pub fn remove_squared(&mut self, value: f64) {
         self.count -= 1;
         self.sum.add(-value);
         self.squares.add_product(-value, value);
     }
 
-    pub(crate) fn join(&mut self, other: Self) {
+    /// Adds the values of `other`.
+    pub fn join(&mut self, other: Self) {
         self.count = self.count.saturating_add(other.count);
         self.has_nan |= other.has_nan;
         self.sum.merge(other.sum);
@@ -96,6 +97,18 @@ impl Moments {
             squares.add_product(-mean, part);
         }
         squares.divided_by(1) - excess * excess / count
+    }
+
+    /// Returns the sums as bytes, which only this release reads.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.put(&mut bytes);
+        bytes
+    }
+
+    /// Reads what [`Moments::encode`] has returned.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::take(&mut Reader::at(bytes, 0))
     }
 
     /// Returns an upper bound on the bytes that [`Moments::put`] appends.

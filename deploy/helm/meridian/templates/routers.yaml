@@ -22,6 +22,11 @@ spec:
     - name: grpc
       port: 7171
       targetPort: grpc
+    {{- if .Values.routers.postgres }}
+    - name: postgres
+      port: 7432
+      targetPort: postgres
+    {{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -71,6 +76,9 @@ spec:
             - --nodes=$(SEEDS)
             - --http={{ include "meridian.listen" . }}:8086
             - --grpc={{ include "meridian.listen" . }}:7171
+            {{- if .Values.routers.postgres }}
+            - --postgres={{ include "meridian.listen" . }}:7432
+            {{- end }}
             {{- include "meridian.tlsArguments" (list . "router") | trim | nindent 12 }}
             {{- with .Values.routers.allowedOrigins }}
             - {{ printf "--allowed-origins=%s" (join "," .) | quote }}
@@ -107,6 +115,10 @@ spec:
               containerPort: 8086
             - name: grpc
               containerPort: 7171
+            {{- if .Values.routers.postgres }}
+            - name: postgres
+              containerPort: 7432
+            {{- end }}
           # Requests still come until every host knows that this pod is going.
           lifecycle:
             preStop:

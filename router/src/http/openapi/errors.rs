@@ -51,6 +51,7 @@ macro_rules! dialect_errors {
 
 dialect_errors!(ErrorsV1, "A failed write of InfluxDB 1.", [NOT_FOUND, TOO_LARGE, UNKNOWN], [json::<BodyV1>()]);
 dialect_errors!(ErrorsV2, "A failed request.", [NOT_FOUND, TOO_LARGE, OVERLOADED, UNKNOWN], [json::<BodyV2>()]);
+dialect_errors!(ErrorsV3, "A failed request of InfluxDB 3.", [NOT_FOUND, TOO_LARGE, UNKNOWN], [json::<BodyV1>()]);
 dialect_errors!(InfluxqlErrors, "A failed query.", [TOO_LARGE, UNKNOWN], [json::<BodyV1>(), opaque(MESSAGE_PACK)]);
 dialect_errors!(PrometheusErrors, "A failed read of Prometheus.", [NOT_FOUND, EXECUTION], [json::<PrometheusError>()]);
 dialect_errors!(RemoteWriteErrors, "A failed remote write.", [TOO_LARGE, MEDIA_TYPE], [opaque("text/plain")]);
@@ -59,7 +60,7 @@ dialect_errors!(OtlpErrors, "A failed export.", [TOO_LARGE, MEDIA_TYPE], [json::
 /// The targets of the references.
 #[derive(OpenApi)]
 #[openapi(components(
-    responses(ErrorsV1, ErrorsV2, InfluxqlErrors, PrometheusErrors, RemoteWriteErrors, OtlpErrors),
+    responses(ErrorsV1, ErrorsV2, ErrorsV3, InfluxqlErrors, PrometheusErrors, RemoteWriteErrors, OtlpErrors),
     schemas(BodyV1, BodyV2, PrometheusError, RpcStatus),
 ))]
 pub(super) struct ErrorComponents;

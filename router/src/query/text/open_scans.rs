@@ -44,9 +44,9 @@ impl OpenScans {
     }
 
     /// Returns the next rows of a scan, which is started unless it is open.
-    pub(super) async fn next_batch(
+    pub(super) async fn next_batch<T: Send>(
         &mut self,
-        driver: &mut QueryDriver<'_, Bytes>,
+        driver: &mut QueryDriver<'_, T>,
         map: &Map,
         leaf: Arc<Leaf>,
     ) -> Result<RunInput, Failure> {
@@ -135,7 +135,7 @@ impl OpenScans {
 }
 
 impl OpenScan {
-    async fn start(driver: &mut QueryDriver<'_, Bytes>, map: &Map, leaf: Arc<Leaf>) -> Result<Self, Failure> {
+    async fn start<T: Send>(driver: &mut QueryDriver<'_, T>, map: &Map, leaf: Arc<Leaf>) -> Result<Self, Failure> {
         let database = driver.database(map, &leaf.database, &[Access::Read])?;
         let mut plan = leaf.plan.clone();
         if map.cluster_version() < ClusterVersion::V0_3 {

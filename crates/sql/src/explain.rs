@@ -1,0 +1,59 @@
+//! `EXPLAIN`: the steps of the worker, the plans of the shards, and why the shards do no more.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{RecordBatch, StringArray};
+use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::Statement;
+use futures::TryStreamExt;
+
+use crate::gapfill::GapFill;
+use crate::output::{Answer, COLUMN_MARK};
+use crate::planner::Planner;
+use crate::pushdown::aggregate::ShardAggregate;
+use crate::pushdown::provider_of;
+use crate::table::ShardTable;
+
+/// With `runs`, the query is run, and the rows of each scan are counted.
+pub(crate) async fn run(planner: &Planner<'_>, query: Statement, runs: bool, answer: Answer<'_>) -> Result<u64> {
+    let mut lines = Vec::new();
+    if !answer.describes_only() {
+        let (plan, notes) = planner.optimize(planner.analyze(planner.plan_query(query)?)?)?;
+        describe(&plan, 0, &mut lines)?;
+        lines.extend(notes.iter().map(|note| format!("Left to the worker: {note}")));
+        if runs {
+            let rows =
+                planner.execute(&plan).await?.try_fold(0, async |rows, batch| Ok(rows + batch.num_rows())).await?;
+            let scans = planner.catalog.link.scans.lock();
+            lines.extend(scans.iter().map(|(plan, rows)| format!("Read {rows} rows of {plan}")));
+            lines.push(format!("Returned {rows} rows"));
+        }
+    }
+    let lines = StringArray::from_iter_values(lines.iter().map(|line| line.replace(COLUMN_MARK, "#")));
+    answer.with_plain_lines().send_batch(RecordBatch::try_from_iter([("QUERY PLAN", Arc::new(lines) as _)])?).await
+}
+
+fn describe(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) -> Result<()> {
+    let indent = "  ".repeat(depth);
+    if let LogicalPlan::TableScan(scan) = plan {
+        if let Some(filled) = provider_of::<GapFill>(scan) {
+            lines.push(format!("{indent}GapFill"));
+            return describe(&filled.input, depth + 1, lines);
+        }
+        let raw = provider_of::<ShardTable>(scan).map(|table| table.raw_scan(scan.projection.as_deref(), scan.fetch));
+        if let Some(scan) =
+            raw.transpose()?.or_else(|| provider_of::<ShardAggregate>(scan).map(|found| found.scan.clone()))
+        {
+            let plan = scan
+                .plan
+                .map_or_else(|| "nothing, since the range of time is empty".to_owned(), |plan| plan.to_string());
+            lines.push(format!("{indent}Shards: {plan}"));
+            return Ok(());
+        }
+    }
+    lines.push(format!("{indent}{}", plan.display()));
+    plan.apply_subqueries(|subquery| describe(subquery, depth + 1, lines).map(|()| TreeNodeRecursion::Continue))?;
+    plan.inputs().into_iter().try_for_each(|input| describe(input, depth + 1, lines))
+}

@@ -1,0 +1,144 @@
+//! JSON, CSV, and tables for people. Times are in UTC.
+
+use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::util::pretty::pretty_format_batches;
+use datafusion::common::Result;
+use jiff::tz::TimeZone;
+use std::sync::Arc;
+
+use super::cell::{Cell, plain_columns, put_json_key};
+use super::{Encoder, column_names, distinct_names};
+
+/// A list of objects, or one object a line.
+pub(super) struct JsonEncoder {
+    /// Each in quotes, with its colon.
+    keys: Vec<String>,
+    is_list: bool,
+    has_rows: bool,
+}
+
+impl JsonEncoder {
+    pub(super) fn new(schema: &Schema, is_list: bool) -> Self {
+        let keys = distinct_names(schema).into_iter().map(|name| {
+            let mut key = String::new();
+            put_json_key(&mut key, &name);
+            key
+        });
+        Self { keys: keys.collect(), is_list, has_rows: false }
+    }
+}
+
+impl Encoder for JsonEncoder {
+    fn begin(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        out.extend(self.is_list.then_some(b'['));
+        Ok(())
+    }
+
+    fn rows(&mut self, batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
+        let (columns, mut text) = (plain_columns(batch)?, String::new());
+        for row in 0..batch.num_rows() {
+            text.push_str(if std::mem::replace(&mut self.has_rows, true) && self.is_list { ",{" } else { "{" });
+            for (place, (key, column)) in self.keys.iter().zip(&columns).enumerate() {
+                text.extend([if place > 0 { "," } else { "" }, key]);
+                match Cell::at(column, row) {
+                    Some(cell) => cell.put_json(&mut text, &TimeZone::UTC),
+                    None => text.push_str("null"),
+                }
+            }
+            text.push_str(if self.is_list { "}" } else { "}\n" });
+        }
+        out.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+
+    fn end(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        out.extend(self.is_list.then_some(b']'));
+        Ok(())
+    }
+}
+
+/// CSV with a header. NULL is an empty cell, and an empty text has quotes.
+pub(super) struct CsvEncoder(Vec<String>);
+
+impl CsvEncoder {
+    pub(super) fn new(schema: &Schema) -> Self {
+        Self(column_names(schema).map(str::to_owned).collect())
+    }
+
+    fn put_line(out: &mut Vec<u8>, cells: impl ExactSizeIterator<Item = Option<String>>) {
+        // Readers skip an empty line.
+        let null = if cells.len() == 1 { "\"\"" } else { "" };
+        for (place, cell) in cells.enumerate() {
+            out.extend((place > 0).then_some(b','));
+            match cell {
+                Some(text) => put_csv(out, &text, ',', ""),
+                None => out.extend(null.as_bytes()),
+            }
+        }
+        out.push(b'\n');
+    }
+}
+
+/// Appends a cell of CSV. It has quotes if it could be mistaken for several, or for `null`.
+pub(super) fn put_csv(out: &mut Vec<u8>, text: &str, delimiter: char, null: &str) {
+    match text == null || text == "\\." || text.contains([delimiter, '"', '\n', '\r']) {
+        true => out.extend(format!("\"{}\"", text.replace('"', "\"\"")).as_bytes()),
+        false => out.extend(text.as_bytes()),
+    }
+}
+
+fn text_at(column: &ArrayRef, row: usize) -> Option<String> {
+    Cell::at(column, row).map(|cell| cell.to_text(&TimeZone::UTC))
+}
+
+impl Encoder for CsvEncoder {
+    fn begin(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        if !self.0.is_empty() {
+            Self::put_line(out, self.0.iter().cloned().map(Some));
+        }
+        Ok(())
+    }
+
+    fn rows(&mut self, batch: &RecordBatch, out: &mut Vec<u8>) -> Result<()> {
+        let columns = plain_columns(batch)?;
+        (0..batch.num_rows()).for_each(|row| Self::put_line(out, columns.iter().map(|column| text_at(column, row))));
+        Ok(())
+    }
+}
+
+/// A table with a frame. It is held whole, since its last row may be the widest.
+pub(super) struct TableEncoder {
+    columns: Vec<(String, Vec<Option<String>>)>,
+    has_plain_lines: bool,
+}
+
+impl TableEncoder {
+    pub(super) fn new(schema: &Schema, has_plain_lines: bool) -> Self {
+        Self { columns: column_names(schema).map(|name| (name.to_owned(), Vec::new())).collect(), has_plain_lines }
+    }
+}
+
+impl Encoder for TableEncoder {
+    fn rows(&mut self, batch: &RecordBatch, _: &mut Vec<u8>) -> Result<()> {
+        for ((_, texts), column) in self.columns.iter_mut().zip(plain_columns(batch)?) {
+            texts.extend((0..column.len()).map(|row| text_at(&column, row)));
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        if self.has_plain_lines {
+            self.columns
+                .iter()
+                .flat_map(|(_, lines)| lines)
+                .flatten()
+                .for_each(|line| out.extend(format!("{line}\n").as_bytes()));
+        } else if !self.columns.is_empty() {
+            let columns =
+                self.columns.drain(..).map(|(name, texts)| (name, Arc::new(StringArray::from(texts)) as ArrayRef));
+            out.extend(format!("{}\n", pretty_format_batches(&[RecordBatch::try_from_iter(columns)?])?).as_bytes());
+        }
+        Ok(())
+    }
+}

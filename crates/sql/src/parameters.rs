@@ -1,0 +1,112 @@
+//! Puts the values of parameters into the syntax of a statement, as constants. So all later steps, and the pushdown,
+//! treat them like those that the text has. No value is ever parsed as SQL.
+
+mod decode; // values of the three protocols
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, Expr, Statement, Value, visit_expressions, visit_expressions_mut,
+};
+use meridian_sql_wire::{Parameters, PostgresParameter};
+
+use self::decode::Constant;
+use crate::error::invalid;
+use crate::planner::Planner;
+use crate::postgres_types::PostgresType;
+use crate::rewrite::{cast_type, each};
+
+/// The most that PostgreSQL's protocol can describe.
+const PARAMETERS_MAX: usize = u16::MAX as usize;
+
+/// Returns the type of each of `$1`, `$2` and so on, if only a description is wanted. Values are then NULL.
+pub(crate) fn bind(
+    planner: &Planner<'_>,
+    statement: &mut Statement,
+    given: &Parameters,
+    describes_only: bool,
+) -> Result<Vec<(u32, DataType)>> {
+    let names = placeholders(statement);
+    let count = names.iter().filter_map(|name| name.parse().ok()).filter(|number| *number <= PARAMETERS_MAX).max();
+    let declared = if let Parameters::Postgres(all) = given { &all[..] } else { &[] };
+    let count = count.unwrap_or(0).max(declared.len());
+    let lacks_type = |one: &PostgresParameter| one.is_binary && PostgresType::with_id(one.type_id).is_none();
+    let needs_types = !names.is_empty() && (describes_only || declared.iter().any(lacks_type));
+    let inferred = if needs_types { infer(planner, statement.clone()) } else { BTreeMap::new() };
+    let types = (0..count).map(|place| {
+        let inferred = inferred.get(&format!("${}", place + 1)).cloned().unwrap_or(DataType::Utf8);
+        let own = declared.get(place).and_then(|one| PostgresType::with_id(one.type_id));
+        (own.unwrap_or_else(|| PostgresType::of(&inferred)), own.is_some(), inferred)
+    });
+    let types: Vec<_> = types.collect();
+    let numbered = |values: Vec<Constant>| (1_usize..).map(|number| number.to_string()).zip(values).collect();
+    let values: BTreeMap<String, Constant> = match given {
+        _ if describes_only => numbered(types.iter().map(|(own, ..)| Constant::null_of(*own)).collect()),
+        Parameters::None => BTreeMap::new(),
+        Parameters::Json(text) => decode::json(text)?,
+        Parameters::Arrow(stream) => numbered(decode::arrow(stream)?),
+        Parameters::Postgres(all) => {
+            let typed = all.iter().zip(&types);
+            let values = typed.map(|(one, (own, is_declared, _))| {
+                decode::postgres(one, (*is_declared || one.is_binary).then_some(*own))
+            });
+            numbered(values.collect::<Result<_>>()?)
+        }
+    };
+    each(visit_expressions_mut(statement, |expression| {
+        let Some(name) = placeholder(expression) else { return ControlFlow::Continue(()) };
+        let value =
+            values.get(name).ok_or_else(|| invalid("42P02", format!("there is no value for the parameter ${name}")));
+        match value.and_then(Constant::to_expression) {
+            Ok(constant) => *expression = constant,
+            Err(error) => return ControlFlow::Break(error),
+        }
+        ControlFlow::Continue(())
+    }))?;
+    Ok(types.into_iter().map(|(own, _, inferred)| (own.id(), inferred)).collect())
+}
+
+fn placeholder(expression: &Expr) -> Option<&str> {
+    let Expr::Value(value) = expression else { return None };
+    if let Value::Placeholder(name) = &value.value { Some(name.trim_start_matches('$')) } else { None }
+}
+
+fn placeholders(statement: &Statement) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let _: ControlFlow<()> = visit_expressions(statement, |expression| {
+        names.extend(placeholder(expression).map(str::to_owned));
+        ControlFlow::Continue(())
+    });
+    names
+}
+
+/// Returns the types that follow from the places of the parameters. A mistake in the statement shows later.
+fn infer(planner: &Planner<'_>, mut statement: Statement) -> BTreeMap<String, DataType> {
+    let (mut lists, mut cast) = (BTreeSet::new(), BTreeMap::new());
+    let _: ControlFlow<()> = visit_expressions_mut(&mut statement, |expression| {
+        match expression {
+            Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } if placeholder(right).is_some() => {
+                lists.insert(right.to_string());
+                *expression = Expr::BinaryOp { left: left.clone(), op: BinaryOperator::Eq, right: right.clone() };
+            }
+            Expr::Cast { expr, data_type, .. } if placeholder(expr).is_some() => {
+                cast.extend(cast_type(planner, data_type).map(|data_type| (expr.to_string(), data_type)));
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    });
+    let found = planner.plan(statement).and_then(|plan| plan.get_parameter_types());
+    let found =
+        found.into_iter().flatten().filter_map(|(name, found)| Some((name, found.filter(|found| !found.is_null())?)));
+    let mut types: BTreeMap<String, DataType> = found.collect();
+    for name in lists {
+        let item = types.remove(&name).unwrap_or(DataType::Utf8);
+        types.insert(name, DataType::new_list(item, true));
+    }
+    types.append(&mut cast);
+    types
+}

@@ -1,0 +1,184 @@
+//! Functions that stand for a constant of the session, or for another expression.
+
+use datafusion::common::Result;
+use datafusion::sql::sqlparser::ast::{
+    self, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Select, SelectItem, TableFactor,
+    Value, WindowType,
+};
+use meridian_sql_wire::{SqlToken, tokens};
+
+use super::casts::table_id;
+use super::{empty, is_null, last_name, template, text, text_of, time_calls, unnamed};
+use crate::catalog::{Catalog, IDS_PER_SCHEMA};
+use crate::error::{invalid, unsupported};
+use crate::system_tables::OWNER;
+
+/// Names of functions, and the expression that each stands for.
+const MACROS: &[(&[&str], &str)] = &[
+    (&["transaction_timestamp", "statement_timestamp", "clock_timestamp"], "now()"),
+    (&["localtimestamp"], "to_local_time(now())"),
+    (&["sign"], "signum($1)"),
+    (&["mod"], "(($1) % ($2))"),
+    (&["array_upper"], "CAST(array_length($1, $2) AS BIGINT)"),
+    (&["array_lower"], "1"),
+    (&["pg_backend_pid", "txid_current"], "0"),
+    (&["pg_is_in_recovery", "pg_is_other_temp_schema", "pg_relation_is_publishable"], "false"),
+    (&["pg_my_temp_schema"], "0"),
+    (&["pg_type_is_visible", "pg_function_is_visible", "pg_collation_is_visible", "pg_has_role"], "true"),
+    // A session sees only what its token may read.
+    (&["has_table_privilege", "has_schema_privilege", "has_database_privilege"], "true"),
+    (&["has_column_privilege", "has_any_column_privilege"], "true"),
+    (&["pg_encoding_to_char", "getdatabaseencoding", "pg_client_encoding"], "'UTF8'"),
+    (&["obj_description", "col_description", "shobj_description", "pg_advisory_unlock_all"], "CAST(NULL AS TEXT)"),
+    (&["pg_get_expr", "pg_get_viewdef", "pg_get_indexdef", "pg_get_constraintdef"], "CAST(NULL AS TEXT)"),
+    (
+        &["pg_get_partkeydef", "pg_get_serial_sequence", "pg_size_pretty", "pg_tablespace_location"],
+        "CAST(NULL AS TEXT)",
+    ),
+    (&["pg_table_size", "pg_relation_size", "pg_total_relation_size", "pg_indexes_size"], "CAST(NULL AS BIGINT)"),
+    (&["pg_database_size", "to_regtype"], "CAST(NULL AS BIGINT)"),
+];
+
+/// The columns of `forecast`.
+const FORECAST_COLUMNS: [&str; 4] = ["time", "value", "lower", "upper"];
+
+/// Returns what replaces a call, if anything does. May also change it in place.
+pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<Expr>> {
+    let name = last_name(&call.name);
+    if call.name.0.len() == 2 && call.name.0[0].to_string().eq_ignore_ascii_case("pg_catalog") {
+        call.name.0.remove(0);
+    }
+    if let FunctionArguments::Subquery(query) = &call.args {
+        return (name == "array").then(|| array_of(query)).transpose();
+    }
+    let order = match &call.over {
+        Some(WindowType::WindowSpec(window)) => window.order_by.first().map(|key| key.expr.clone()),
+        _ => None,
+    };
+    let mut none = Vec::new();
+    let arguments = if let FunctionArguments::List(list) = &mut call.args { &mut list.args } else { &mut none };
+    let argument = |value| FunctionArg::Unnamed(FunctionArgExpr::Expr(value));
+    match (&*name, &mut arguments[..]) {
+        ("first" | "last", [_]) => arguments.push(argument(Expr::Identifier(Ident::new("time")))),
+        ("anomaly_score", [_]) => arguments.extend(order.map(argument)),
+        // DataFusion's are unsigned, and would reach clients as `numeric`.
+        ("row_number" | "rank" | "dense_rank" | "ntile" | "array_length" | "cardinality" | "array_position", _) => {
+            return template("CAST($1 AS BIGINT)", &[Expr::Function(call.clone())]).map(Some);
+        }
+        // In PostgreSQL it returns rows, also among the columns.
+        ("generate_series", _) if catalog.is_postgres => {
+            return template("unnest($1)", &[Expr::Function(call.clone())]).map(Some);
+        }
+        ("percentile_disc", [_]) if call.filter.is_none() && call.over.is_none() && call.within_group.len() == 1 => {
+            let key = &call.within_group[0];
+            let sql = format!(
+                "array_element(array_agg($2 ORDER BY $2{}) FILTER (WHERE $2 IS NOT NULL), \
+                 greatest(CAST(ceil(($1) * count($2)) AS BIGINT), 1))",
+                key.options
+            );
+            return template(&sql, &[unnamed(arguments), vec![key.expr.clone()]].concat()).map(Some);
+        }
+        _ => {
+            if let Some(replaced) = time_calls::rewrite(&name, arguments, catalog.is_postgres)? {
+                return Ok(Some(replaced));
+            }
+            let is_replaced = name.starts_with("pg_") || name.starts_with("current_") || OF_SESSION.contains(&&*name);
+            let found = MACROS.iter().find(|(names, _)| names.contains(&&*name));
+            let values = if is_replaced || found.is_some() { unnamed(arguments) } else { Vec::new() };
+            return match found {
+                Some((_, expression)) => template(expression, &values).map(Some),
+                None => constant(&name, &values, catalog),
+            };
+        }
+    }
+    Ok(None)
+}
+
+/// The names in [`constant`] that begin with neither `pg_` nor `current_`.
+const OF_SESSION: [&str; 5] = ["version", "session_user", "user", "to_regclass", "parse_ident"];
+
+/// Returns the value of a function that the session or the catalogue decides.
+pub(super) fn constant(name: &str, arguments: &[Expr], catalog: &Catalog) -> Result<Option<Expr>> {
+    let (session, null) = (&catalog.session, || template("CAST(NULL AS TEXT)", &[]));
+    let list = |items: Vec<String>| {
+        Expr::Array(ast::Array { elem: items.iter().map(|item| text(item)).collect(), named: true })
+    };
+    let first =
+        || arguments.first().and_then(text_of).ok_or_else(|| unsupported(format!("{name} takes a constant text")));
+    Ok(Some(match name {
+        "current_setting" | "to_regclass" if arguments.first().is_some_and(is_null) => null()?,
+        "version" => text(concat!("PostgreSQL 15.0 (Meridian ", env!("CARGO_PKG_VERSION"), ")")),
+        "current_database" | "current_catalog" => text(&session.database),
+        "current_user" | "session_user" | "user" | "current_role" => {
+            text(session.settings.get("session_authorization").map_or(OWNER, String::as_str))
+        }
+        "pg_get_userbyid" => text(OWNER),
+        "current_schema" => {
+            text(catalog.visible_schemas()?.first().map_or(catalog.default_schema(), |schema| &schema.1))
+        }
+        "current_schemas" => {
+            let implicit = arguments.first().filter(|flag| flag.to_string() == "true").map(|_| "pg_catalog".to_owned());
+            list(implicit.into_iter().chain(catalog.visible_schemas()?.into_iter().map(|schema| schema.1)).collect())
+        }
+        "current_setting" => match (&*first()?.to_lowercase(), arguments.len()) {
+            (setting, _) if session.settings.contains_key(setting) => text(&session.settings[setting]),
+            ("timezone", _) => text(&session.zone),
+            (_, 2) => null()?,
+            (setting, _) => return Err(invalid("42704", format!("unrecognized configuration parameter {setting:?}"))),
+        },
+        "pg_table_is_visible" => {
+            let numbers =
+                catalog.visible_schemas()?.iter().fold("0".to_owned(), |all, schema| format!("{all}, {}", schema.0));
+            template(&format!("(($1) / {IDS_PER_SCHEMA} IN ({numbers}))"), arguments)?
+        }
+        "to_regclass" => {
+            Expr::value(table_id(first()?, catalog)?.map_or(Value::Null, |id| Value::Number(id.to_string(), false)))
+        }
+        "parse_ident" => {
+            let parts = tokens(first()?).filter_map(|(_, token)| match token {
+                SqlToken::Word(word) => Some(word.to_lowercase()),
+                SqlToken::Name(name) => Some(name.into_owned()),
+                SqlToken::Text(_) | SqlToken::Sign(_) => None,
+            });
+            list(parts.collect())
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// Returns the expression for `ARRAY(query)`.
+pub(super) fn array_of(query: &ast::Query) -> Result<Expr> {
+    if empty::is_empty(query) {
+        return template("CAST(ARRAY[] AS TEXT[])", &[]);
+    }
+    let mut array = template("(SELECT array_agg(item) FROM (SELECT 1) AS items (item))", &[])?;
+    if let Expr::Subquery(outer) = &mut array
+        && let ast::SetExpr::Select(select) = &mut *outer.body
+        && let TableFactor::Derived { subquery, .. } = &mut select.from[0].relation
+    {
+        **subquery = query.clone();
+    }
+    Ok(array)
+}
+
+pub(super) fn is_unnested_forecast(expression: &Expr) -> bool {
+    let Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) = expression else { return false };
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(inner)))] = &list.args[..] else { return false };
+    last_name(name) == "unnest" && last_name(&inner.name) == "forecast"
+}
+
+/// Gives `unnest(forecast(…))` a column for each part of its rows, unless it has a name.
+pub(super) fn expand_forecasts(select: &mut Select) -> Result<()> {
+    for item in std::mem::take(&mut select.projection) {
+        match item {
+            SelectItem::UnnamedExpr(rows) if is_unnested_forecast(&rows) => {
+                for column in FORECAST_COLUMNS {
+                    let expr = template(&format!("get_field($1, '{column}')"), std::slice::from_ref(&rows))?;
+                    select.projection.push(SelectItem::ExprWithAlias { expr, alias: Ident::new(column) });
+                }
+            }
+            other => select.projection.push(other),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Casts to types that DataFusion lacks, or reads otherwise than PostgreSQL.
+
+use std::ops::ControlFlow;
+
+use datafusion::arrow::datatypes::DataType as ArrowType;
+use datafusion::common::{Result, TableReference};
+use datafusion::sql::sqlparser::ast::{
+    self, ArrayElemTypeDef, CastKind, DataType, ExactNumberInfo, Expr, Statement, TimezoneInfo, Value,
+    visit_expressions_mut,
+};
+
+use super::{each, flow, last_name, listed_items, spell_interval, template, text_of};
+use crate::catalog::Catalog;
+use crate::error::invalid;
+use crate::planner::Planner;
+use crate::postgres_types::{ELEMENT_TYPES, PostgresType};
+use crate::statement::parse;
+use crate::system_tables::SYSTEM_TABLE_ID;
+use crate::table::place_of;
+
+/// Returns the type that a cast gives.
+pub(crate) fn cast_type(planner: &Planner<'_>, data_type: &DataType) -> Option<ArrowType> {
+    let plan = planner.plan(parse(&format!("SELECT CAST(NULL AS {data_type})")).ok()?).ok()?;
+    Some(plan.schema().field(0).data_type().clone())
+}
+
+/// DataFusion names an expression without its casts, so `avg(v)` and `avg(v::int)` would be one column. This puts each
+/// cast into calls that do nothing, as many as tell it from the casts to other types.
+pub(crate) fn tell_casts_apart(statement: &mut Statement) -> Result<()> {
+    let mut types: Vec<DataType> = Vec::new();
+    each(visit_expressions_mut(statement, |expression| {
+        let Expr::Cast { expr, data_type, .. } = expression else { return ControlFlow::Continue(()) };
+        let calls = if matches!(**expr, Expr::Value(_)) { 0 } else { place_of(&mut types, data_type.clone()) + 1 };
+        let sql = format!("{}$1{}", "coalesce(".repeat(calls), ")".repeat(calls));
+        flow(template(&sql, std::slice::from_ref(expression)).map(|named| *expression = named))
+    }))
+}
+
+/// Returns what replaces a cast, if anything does. May also change its type in place.
+pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Catalog) -> Result<Option<Expr>> {
+    let name = match data_type {
+        DataType::Regclass => "regclass".to_owned(),
+        DataType::Custom(name, _) => last_name(name),
+        DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => {
+            rewrite(&mut Expr::value(Value::Null), item, catalog)?;
+            let Some(items) = listed_items(value).filter(|items| !items.is_empty()) else { return Ok(None) };
+            let cast = |one| Expr::Cast {
+                kind: CastKind::Cast,
+                expr: Box::new(one),
+                data_type: (**item).clone(),
+                format: None,
+            };
+            return Ok(Some(Expr::Array(ast::Array { elem: items.into_iter().map(cast).collect(), named: true })));
+        }
+        DataType::Interval { .. } => {
+            spell_interval(value);
+            return Ok(None);
+        }
+        DataType::Float(ExactNumberInfo::None | ExactNumberInfo::Precision(25..)) => "float8".to_owned(),
+        DataType::Character(_) | DataType::JSON | DataType::JSONB => "text".to_owned(),
+        // Only nanoseconds can be compared with the column `time` in the shards.
+        DataType::Timestamp(precision @ Some(6), _) => {
+            *precision = None;
+            return Ok(None);
+        }
+        _ => return Ok(None),
+    };
+    let number = |id: i64| Ok(Some(Expr::value(Value::Number(id.to_string(), false))));
+    *data_type = match (&*name, text_of(value).filter(|text| text.parse::<u32>().is_err())) {
+        ("regclass", Some(table)) => {
+            let missing = || invalid("42P01", format!("table {table:?} does not exist"));
+            return number(table_id(table, catalog)?.ok_or_else(missing)?);
+        }
+        ("regtype", Some(name)) => {
+            let is_named = |element: &&'static _| PostgresType { element, is_array: false }.display_name() == name;
+            let found = ELEMENT_TYPES.iter().find(|element| element.name == name || is_named(element));
+            return number(found.ok_or_else(|| invalid("42704", format!("type {name:?} does not exist")))?.id.into());
+        }
+        ("regtype", None) => return template("format_type($1, NULL)", std::slice::from_ref(value)).map(Some),
+        ("oid" | "regclass" | "regnamespace" | "regrole" | "int8", _) => DataType::BigInt(None),
+        ("text" | "name" | "char" | "bpchar" | "varchar" | "regproc" | "unknown", _) => DataType::Text,
+        ("int2", _) => DataType::SmallInt(None),
+        ("int4", _) => DataType::Int(None),
+        ("float8", _) => DataType::DoublePrecision,
+        ("bool", _) => DataType::Boolean,
+        ("timestamptz", _) => DataType::Timestamp(None, TimezoneInfo::Tz),
+        _ => return Ok(None),
+    };
+    Ok(None)
+}
+
+/// Returns the id of a table, by a name as SQL writes it.
+pub(super) fn table_id(name: &str, catalog: &Catalog) -> Result<Option<i64>> {
+    let name = TableReference::parse_str(name);
+    if name.schema().map_or(name.table().starts_with("pg_"), |schema| schema == "pg_catalog") {
+        return Ok(Some(SYSTEM_TABLE_ID));
+    }
+    let schemas = name.schema().map_or_else(|| catalog.visible_schemas(), |schema| Ok(vec![(0, schema.to_owned())]))?;
+    let tables = catalog.list(false)?;
+    let found = |(_, schema): &(i64, String)| {
+        tables.iter().find(|one| one.schema == *schema && one.table.entry.name == name.table())
+    };
+    Ok(schemas.iter().find_map(found).map(|table| table.id))
+}

@@ -1,0 +1,146 @@
+//! Names the columns of each `SELECT`. For its clients they get PostgreSQL's names, and otherwise DataFusion's, as in
+//! InfluxDB 3. DataFusion wants each name once, so a repeated one gets a mark and a number, which no client sees.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, Select, SelectItem, SetExpr, Statement, VisitMut, VisitorMut, visit_expressions,
+};
+
+use super::{folded, last_name};
+use crate::output::COLUMN_MARK;
+
+const UNNAMED: &str = "?column?";
+
+pub(crate) fn name_columns(statement: &mut Statement, is_postgres: bool) {
+    let mut sorted_by = BTreeSet::new();
+    if let Statement::Query(query) = statement
+        && query.with.is_none()
+    {
+        let _: ControlFlow<()> = visit_expressions(&query.order_by, |key| {
+            sorted_by.extend(matches!(key, Expr::CompoundIdentifier(_)).then(|| name_of(key)));
+            ControlFlow::Continue(())
+        });
+    }
+    let ControlFlow::Continue(()) = statement.visit(&mut ColumnNames { is_postgres, sorted_by });
+}
+
+struct ColumnNames {
+    is_postgres: bool,
+    /// The columns that `ORDER BY` names with their table. They will stand beside those of the first `SELECT`.
+    sorted_by: BTreeSet<String>,
+}
+
+impl VisitorMut for ColumnNames {
+    type Break = std::convert::Infallible;
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
+        let is_wildcard =
+            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+        let has_wildcard = select.projection.iter().any(is_wildcard);
+        // A name that the query gives stays, so that `ORDER BY` finds it.
+        let given: BTreeSet<String> = select
+            .projection
+            .iter()
+            .filter_map(|item| match item {
+                SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+                _ => None,
+            })
+            .collect();
+        let columns: BTreeSet<String> = select
+            .projection
+            .iter()
+            .filter_map(|item| match item {
+                SelectItem::UnnamedExpr(column) if is_column(column) => Some(name_of(column)),
+                _ => None,
+            })
+            .chain(std::mem::take(&mut self.sorted_by))
+            .collect();
+        let (mut aliases, mut expressions) = (BTreeSet::new(), BTreeSet::new());
+        for (place, item) in select.projection.iter_mut().enumerate() {
+            let marked = |name: &str| Ident::with_quote('"', format!("{name}{COLUMN_MARK}{place}"));
+            match item {
+                SelectItem::ExprWithAlias { alias, .. } if !aliases.insert(folded(alias)) => {
+                    *alias = marked(&folded(alias))
+                }
+                SelectItem::UnnamedExpr(expr) if !super::calls::is_unnested_forecast(expr) => {
+                    let (name, is_first) = (name_of(expr), expressions.insert(expr.to_string().to_lowercase()));
+                    let is_taken = given.contains(&name) || has_wildcard;
+                    let alias = match expr {
+                        _ if is_column(expr) && is_first && !is_taken => continue,
+                        _ if is_column(expr) => marked(&name),
+                        // DataFusion names a cast as what it casts.
+                        _ if !self.is_postgres && is_first && !matches!(expr, Expr::Cast { .. }) => continue,
+                        _ if is_taken
+                            || name == UNNAMED
+                            || columns.contains(&name)
+                            || !aliases.insert(name.clone()) =>
+                        {
+                            marked(&name)
+                        }
+                        _ => Ident::with_quote('"', name),
+                    };
+                    *item = SelectItem::ExprWithAlias { expr: std::mem::replace(expr, super::text("")), alias };
+                }
+                _ => {}
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+fn is_column(expression: &Expr) -> bool {
+    match expression {
+        Expr::Identifier(name) => name.quote_style.is_some() || !name.value.eq_ignore_ascii_case("current_schema"),
+        Expr::CompoundIdentifier(_) => true,
+        Expr::Nested(inner) => is_column(inner),
+        _ => false,
+    }
+}
+
+/// Returns the name that PostgreSQL gives the column of an expression.
+pub(super) fn name_of(expression: &Expr) -> String {
+    let name = match expression {
+        Expr::Identifier(name) => return folded(name),
+        Expr::CompoundIdentifier(parts) => return parts.last().map(folded).unwrap_or_default(),
+        Expr::Function(call) => return last_name(&call.name),
+        Expr::Nested(inner) | Expr::Collate { expr: inner, .. } | Expr::CompoundFieldAccess { root: inner, .. } => {
+            return name_of(inner);
+        }
+        Expr::Cast { expr, data_type, .. } => {
+            return Some(name_of(expr))
+                .filter(|name| name != UNNAMED)
+                .unwrap_or_else(|| data_type.to_string().to_lowercase());
+        }
+        Expr::TypedString(typed) => return typed.data_type.to_string().to_lowercase(),
+        Expr::Subquery(query) => match &*query.body {
+            SetExpr::Select(select) => {
+                return select.projection.first().and_then(item_name).unwrap_or_else(|| UNNAMED.to_owned());
+            }
+            _ => UNNAMED,
+        },
+        Expr::Case { .. } => "case",
+        Expr::Exists { .. } => "exists",
+        Expr::Array(_) => "array",
+        Expr::Interval(_) => "interval",
+        Expr::Extract { .. } => "extract",
+        Expr::AtTimeZone { .. } => "timezone",
+        Expr::Floor { .. } => "floor",
+        Expr::Ceil { .. } => "ceil",
+        Expr::Substring { .. } => "substring",
+        Expr::Trim { .. } => "btrim",
+        Expr::Position { .. } => "position",
+        _ => UNNAMED,
+    };
+    name.to_owned()
+}
+
+/// Returns `None` for a wildcard.
+pub(super) fn item_name(item: &SelectItem) -> Option<String> {
+    match item {
+        SelectItem::UnnamedExpr(expression) => Some(name_of(expression)),
+        SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+        _ => None,
+    }
+}

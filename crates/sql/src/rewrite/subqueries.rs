@@ -1,0 +1,120 @@
+//! Subqueries in forms that DataFusion cannot turn into joins, as forms that it can.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use datafusion::common::Result;
+use datafusion::sql::sqlparser::ast::{
+    Expr, FunctionArgumentClause, FunctionArguments, GroupByExpr, LimitClause, OrderBy, OrderByExpr, OrderByKind,
+    Query, SelectItem, SetExpr, TableFactor, Value, Visit, Visitor, visit_expressions, visit_expressions_mut,
+};
+
+use super::calls::array_of;
+use super::{each, flow, folded, last_name, template};
+use crate::error::unsupported;
+use crate::functions::{Functions, ONLY_ROW};
+
+/// Turns `FETCH FIRST` into `LIMIT`.
+pub(super) fn fetch_as_limit(query: &mut Query) -> Result<()> {
+    let Some(fetch) = query.fetch.take() else { return Ok(()) };
+    let offset = match query.limit_clause.take() {
+        _ if fetch.with_ties || fetch.percent => return Err(unsupported("FETCH takes a number of rows, and ONLY")),
+        None => None,
+        Some(LimitClause::LimitOffset { limit: None, offset, .. }) => offset,
+        Some(_) => return Err(unsupported("a query takes LIMIT or FETCH, not both")),
+    };
+    let limit = fetch.quantity.unwrap_or_else(|| Expr::value(Value::Number("1".to_owned(), false)));
+    query.limit_clause = Some(LimitClause::LimitOffset { limit: Some(limit), offset, limit_by: Vec::new() });
+    Ok(())
+}
+
+/// Replaces `IN (query)` in `ORDER BY`, where only a subquery with one value can stand.
+pub(super) fn list_in_order(order: &mut Option<OrderBy>) -> Result<()> {
+    each(visit_expressions_mut(order, |expression| {
+        let Expr::InSubquery { expr, subquery, negated } = expression else { return ControlFlow::Continue(()) };
+        let not = if *negated { "NOT" } else { "" };
+        let sql = format!("({not} CASE WHEN $2 IS NULL THEN false ELSE ($1) = ANY(array_distinct($2)) END)");
+        let replaced = array_of(subquery).and_then(|list| template(&sql, &[(**expr).clone(), list]));
+        flow(replaced.map(|replaced| *expression = replaced))
+    }))
+}
+
+/// Gives an aggregate to a subquery with one value that refers to its outer query. Returns what replaces the subquery,
+/// if it has one now.
+pub(super) fn aggregate_correlated(query: &Query, functions: &Functions) -> Result<Option<Expr>> {
+    let SetExpr::Select(select) = &*query.body else { return Ok(None) };
+    let [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] = &select.projection[..]
+    else {
+        return Ok(None);
+    };
+    let summarizes = visit_expressions(value, |one| match one {
+        Expr::Function(call) if call.over.is_some() || functions.aggregates.contains_key(&last_name(&call.name)) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let is_plain = summarizes.is_continue() && !is_grouped && select.having.is_none() && select.distinct.is_none();
+    if !is_plain || select.from.is_empty() || !is_correlated(query) {
+        return Ok(None);
+    }
+    let (aggregate, around) = match query.limit_clause.as_ref().map(ToString::to_string).as_deref().map(str::trim) {
+        None => (template("array_agg($1)", std::slice::from_ref(value))?, format!("{ONLY_ROW}($1)")),
+        Some("LIMIT 1") => (first_value(value, query.order_by.as_ref())?, "$1".to_owned()),
+        Some(_) => return Ok(None),
+    };
+    let (mut select, mut query) = (select.clone(), Query { order_by: None, limit_clause: None, ..query.clone() });
+    select.projection = vec![SelectItem::UnnamedExpr(aggregate)];
+    *query.body = SetExpr::Select(select);
+    template(&around, &[Expr::Subquery(Box::new(query))]).map(Some)
+}
+
+fn first_value(value: &Expr, order: Option<&OrderBy>) -> Result<Expr> {
+    let mut first = template("first_value($1)", std::slice::from_ref(value))?;
+    if let (Expr::Function(call), Some(OrderBy { kind: OrderByKind::Expressions(keys), .. })) = (&mut first, order)
+        && let FunctionArguments::List(list) = &mut call.args
+    {
+        // A number can only stand for the one column.
+        let key = |key: &OrderByExpr| match key.expr {
+            Expr::Value(_) => OrderByExpr { expr: value.clone(), ..key.clone() },
+            _ => key.clone(),
+        };
+        list.clauses.push(FunctionArgumentClause::OrderBy(keys.iter().map(key).collect()));
+    }
+    Ok(first)
+}
+
+/// True if a column has the name of a table before it that the query does not read.
+fn is_correlated(query: &Query) -> bool {
+    let mut names = TableNames::default();
+    let ControlFlow::Continue(()) = query.visit(&mut names);
+    !names.used.is_subset(&names.read)
+}
+
+#[derive(Default)]
+struct TableNames {
+    read: BTreeSet<String>,
+    used: BTreeSet<String>,
+}
+
+impl Visitor for TableNames {
+    type Break = std::convert::Infallible;
+
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Self::Break> {
+        self.read.extend(match table {
+            TableFactor::Table { alias: Some(alias), .. }
+            | TableFactor::Derived { alias: Some(alias), .. }
+            | TableFactor::UNNEST { alias: Some(alias), .. } => Some(folded(&alias.name)),
+            TableFactor::Table { name, .. } => Some(last_name(name)),
+            _ => None,
+        });
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expression: &Expr) -> ControlFlow<Self::Break> {
+        if let Expr::CompoundIdentifier(parts) = expression {
+            self.used.extend(parts.iter().rev().nth(1).map(folded));
+        }
+        ControlFlow::Continue(())
+    }
+}

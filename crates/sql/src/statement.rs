@@ -1,0 +1,177 @@
+//! Runs a statement by its kind. Only queries, `EXPLAIN`, `SHOW`, `KILL QUERY`, `COPY … TO STDOUT`, `INSERT` and
+//! `DELETE` are allowed.
+
+use std::ops::ControlFlow;
+
+use datafusion::common::Result;
+use datafusion::sql::sqlparser::ast::{self, CopySource, CopyTarget, Statement, Visit, Visitor};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use meridian_sql_wire::{Completion, FromWorker, Parameters, SqlToken, tokens};
+
+use crate::error::{invalid, over_limit, syntax, unsupported};
+use crate::output::{Answer, CopyFormat};
+use crate::planner::Planner;
+use crate::rewrite::{self, quote_text};
+use crate::{change, explain, parameters};
+
+/// Limits on parentheses and subqueries in each other, and on the operators of one chain such as `a OR b OR c`.
+const NESTING_MAX: usize = 100;
+const DEPTH_MAX: usize = 1_000;
+
+pub(crate) async fn run(
+    planner: &Planner<'_>,
+    text: &str,
+    values: &Parameters,
+    mut answer: Answer<'_>,
+) -> Result<Completion> {
+    let shown = shown_by(text)?;
+    let (mut command, mut explains) = (if shown.is_some() { "SHOW" } else { "SELECT" }, None);
+    let mut statement = match parse(shown.as_deref().unwrap_or(text))? {
+        Statement::Explain { statement, analyze, options, format: None, .. } => {
+            let has_analyze = options.iter().flatten().any(|option| option.name.value.eq_ignore_ascii_case("analyze"));
+            (command, explains) = ("EXPLAIN", Some(analyze || has_analyze));
+            *statement
+        }
+        Statement::Copy { source, to: true, target: CopyTarget::Stdout, options, legacy_options, .. } => {
+            command = "COPY";
+            answer.copy_as(CopyFormat::new(&options, &legacy_options)?)?;
+            match source {
+                CopySource::Query(query) => Statement::Query(query),
+                CopySource::Table { table_name, columns } => {
+                    let names = columns.iter().map(ToString::to_string).reduce(|all, name| format!("{all}, {name}"));
+                    parse(&format!("SELECT {} FROM {table_name}", names.as_deref().unwrap_or("*")))?
+                }
+            }
+        }
+        Statement::Kill { id, .. } => return kill(planner, id, answer),
+        other => other,
+    };
+    match (&statement, command) {
+        (Statement::Query(_), _) => {}
+        (Statement::Insert(_), "SELECT") => command = "INSERT 0",
+        (Statement::Delete(_), "SELECT") => command = "DELETE",
+        _ => return Err(refusal(&statement)),
+    }
+    if matches!(command, "INSERT 0" | "DELETE") {
+        check_writable(planner)?;
+    }
+    rewrite::name_columns(&mut statement, planner.catalog.is_postgres);
+    answer.parameters = parameters::bind(planner, &mut statement, values, answer.describes_only())?;
+    let rows = match (statement, explains) {
+        (statement, Some(runs)) => explain::run(planner, statement, runs, answer).await?,
+        (statement @ Statement::Insert(_), _) => change::insert(planner, statement, answer).await?,
+        (Statement::Delete(delete), _) => change::delete(planner, delete, answer).await?,
+        (statement, _) => {
+            let plan = planner.analyze(planner.plan_query(statement)?)?;
+            let schema = plan.schema().as_arrow().clone();
+            answer.send(&schema, async || planner.execute(&planner.optimize(plan)?.0).await).await?
+        }
+    };
+    Ok(Completion { command: command.to_owned(), rows })
+}
+
+/// Parses exactly one statement.
+pub(crate) fn parse(text: &str) -> Result<Statement> {
+    let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(NESTING_MAX);
+    let statements =
+        parser.try_with_sql(text.trim_start_matches('\u{feff}')).and_then(|mut all| all.parse_statements());
+    let mut statements = statements.map_err(syntax)?;
+    if statements.visit(&mut DepthCheck(0)).is_break() {
+        // Dropping so deep a tree would overflow the stack. The router ends a worker that has grown.
+        std::mem::forget(statements);
+        let text = format!("an expression has over {DEPTH_MAX} operators in a chain: use IN, or parentheses");
+        return Err(over_limit(text));
+    }
+    match statements.len() {
+        1 => Ok(statements.remove(0)),
+        count => Err(invalid("42601", format!("the text has {count} statements: send one at a time"))),
+    }
+}
+
+struct DepthCheck(usize);
+
+impl Visitor for DepthCheck {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, _: &ast::Expr) -> ControlFlow<()> {
+        self.0 += 1;
+        if self.0 > DEPTH_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn post_visit_expr(&mut self, _: &ast::Expr) -> ControlFlow<()> {
+        self.0 -= 1;
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns the query that answers a statement with `SHOW`, or `None` for any other.
+fn shown_by(text: &str) -> Result<Option<String>> {
+    let words = tokens(text).filter_map(|(_, token)| match token {
+        SqlToken::Word(word) => Some(word.to_lowercase()),
+        SqlToken::Name(name) => Some(name.into_owned()),
+        SqlToken::Text(text) => Some(quote_text(&text)),
+        SqlToken::Sign(sign) => (sign != ';').then(|| sign.to_string()),
+    });
+    let words: Vec<String> = words.take(10).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let ["show", rest @ ..] = &words[..] else { return Ok(None) };
+    let setting = |name: &str| format!("SELECT current_setting({}) AS \"{}\"", quote_text(name), name.replace('"', ""));
+    let columns = |schema: &str, table| {
+        format!(
+            "SELECT table_catalog, table_schema, table_name, column_name, data_type, is_nullable FROM \
+             information_schema.columns WHERE table_schema = {schema} AND table_name = {} ORDER BY ordinal_position",
+            quote_text(table)
+        )
+    };
+    Ok(Some(match rest {
+        ["tables"] => {
+            "SELECT table_catalog, table_schema, table_name, table_type FROM information_schema.tables".into()
+        }
+        ["columns", "from" | "in", table] => columns("current_schema()", table),
+        ["columns", "from" | "in", "public" | "iox", ".", table] => columns("current_schema()", table),
+        ["columns", "from" | "in", schema, ".", table] => columns(&quote_text(schema), table),
+        ["databases"] => "SELECT datname AS name FROM pg_catalog.pg_database".into(),
+        ["schemas"] => "SELECT schema_name FROM information_schema.schemata".into(),
+        ["queries"] => "SELECT * FROM information_schema.queries".into(),
+        ["all"] => "SELECT name, setting FROM pg_catalog.pg_settings".into(),
+        ["time", "zone"] => setting("timezone"),
+        ["transaction", "isolation", "level"] => setting("transaction_isolation"),
+        ["session", "authorization"] => setting("session_authorization"),
+        [_] | [_, ".", _] => setting(&rest.concat()),
+        _ => {
+            let text = "SHOW takes TABLES, COLUMNS FROM a table, SCHEMAS, DATABASES, QUERIES, ALL or a setting";
+            return Err(invalid("42601", text));
+        }
+    }))
+}
+
+fn kill(planner: &Planner<'_>, id: u64, answer: Answer<'_>) -> Result<Completion> {
+    if !answer.describes_only() {
+        check_writable(planner)?;
+        planner.catalog.link.ask(&FromWorker::Kill(id), &[])?;
+    }
+    answer.send_nothing()?;
+    Ok(Completion { command: "KILL".to_owned(), rows: 0 })
+}
+
+fn check_writable(planner: &Planner<'_>) -> Result<()> {
+    match &planner.catalog.session.read_only_because {
+        Some(why) => Err(invalid("25006", format!("the statement would change something, but {why}"))),
+        None => Ok(()),
+    }
+}
+
+fn refusal(statement: &Statement) -> datafusion::common::DataFusionError {
+    let text = statement.to_string();
+    let keyword = text.split_whitespace().next().unwrap_or_default();
+    unsupported(match statement {
+        Statement::Copy { to: true, .. } => "COPY writes no files: use TO STDOUT, or `meridian export`".to_owned(),
+        Statement::Insert(_) | Statement::Delete(_) => format!("only a query can be explained, not {keyword}"),
+        _ if matches!(keyword, "UPDATE" | "CREATE" | "COPY" | "MERGE" | "ALTER") => format!(
+            "{keyword} is not supported: tables and columns come of writes, such as those of `meridian import`, and \
+             INSERT replaces the values of a row with the same tags and time"
+        ),
+        _ => format!("{keyword} is not supported here: send SELECT, EXPLAIN, SHOW, INSERT or DELETE"),
+    })
+}

@@ -1,0 +1,133 @@
+//! Reads the messages of a client, and writes those of the server.
+
+use std::io;
+
+use bytes::{Buf, Bytes, BytesMut};
+use meridian_env::Conn;
+use meridian_sql_wire::postgres::{ClientMessage, STARTUP_BYTES_MAX, Startup, is_binary_at, put_message, put_text};
+use meridian_sql_wire::{AnswerColumn, SqlError};
+use meridian_types::{Code, Failure};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// Size from which replies are sent without being asked for, and up to which input is read ahead.
+const BUFFER_BYTES: usize = 64 << 10;
+/// Drivers know these words, and prepare their statement again.
+pub(super) const COLUMNS_CHANGED: &str = "cached plan must not change result type";
+
+/// The connection of one client. Replies wait in a buffer until they are flushed.
+pub(super) struct Connection {
+    pub(super) conn: Conn,
+    input: BytesMut,
+    output: Vec<u8>,
+}
+
+impl Connection {
+    pub(super) fn new(conn: Conn) -> Self {
+        Self { conn, input: BytesMut::new(), output: Vec::new() }
+    }
+
+    pub(super) async fn read_startup(&mut self) -> io::Result<Result<Startup, SqlError>> {
+        let length = self.read_length().await?;
+        if length > STARTUP_BYTES_MAX {
+            return Err(io::Error::other("the client does not speak PostgreSQL's protocol"));
+        }
+        Ok(Startup::decode(&self.read_bytes(length).await?))
+    }
+
+    /// Returns the next message, and its kind. After one that is invalid or too large, the connection can go on.
+    pub(super) async fn read(&mut self, bytes_max: usize) -> io::Result<(u8, Result<ClientMessage, SqlError>)> {
+        let kind = self.read_bytes(1).await?[0];
+        let length = self.read_length().await?;
+        if length <= bytes_max {
+            return Ok((kind, ClientMessage::decode(kind, &self.read_bytes(length).await?)));
+        }
+        for start in (0..length).step_by(BUFFER_BYTES) {
+            self.read_bytes(BUFFER_BYTES.min(length - start)).await?;
+        }
+        let text = format!("the message has {length} bytes, over the limit of {bytes_max}: split the statement");
+        Ok((kind, Err(Failure::new(Code::OverLimit, text).into())))
+    }
+
+    /// Resolves if the client closes the connection. Loses no input when it is cancelled.
+    pub(super) async fn closed(&mut self) {
+        while self.input.len() < BUFFER_BYTES {
+            if self.read_more().await.is_err() {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn read_length(&mut self) -> io::Result<usize> {
+        let length = self.read_bytes(4).await?.get_u32().checked_sub(4);
+        length.map(|length| length as usize).ok_or_else(|| io::Error::other("a message has an invalid length"))
+    }
+
+    async fn read_bytes(&mut self, count: usize) -> io::Result<Bytes> {
+        while self.input.len() < count {
+            self.read_more().await?;
+        }
+        Ok(self.input.split_to(count).freeze())
+    }
+
+    async fn read_more(&mut self) -> io::Result<()> {
+        self.input.reserve(4 << 10);
+        match self.conn.read_buf(&mut self.input).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds a message.
+    pub(super) fn put(&mut self, kind: u8, content: &[u8]) {
+        put_message(&mut self.output, kind, |out| out.extend_from_slice(content));
+    }
+
+    /// Adds a message that consists of texts.
+    pub(super) fn put_texts(&mut self, kind: u8, texts: &[&str]) {
+        put_message(&mut self.output, kind, |out| texts.iter().for_each(|text| put_text(out, text)));
+    }
+
+    /// Adds messages that a worker has made.
+    pub(super) fn put_raw(&mut self, messages: &[u8]) {
+        self.output.extend_from_slice(messages);
+    }
+
+    /// Adds an error. `severity` is `ERROR`, or `FATAL` if the connection ends.
+    pub(super) fn put_error(&mut self, severity: &str, error: &SqlError) {
+        let detail = format!("Meridian's error code is {}.", error.to_failure().code);
+        let fields = [("S", severity), ("V", severity), ("C", &error.sqlstate), ("M", &error.message), ("D", &detail)];
+        // asyncpg knows this error by the function of PostgreSQL that raises it.
+        let routine = (error.message == COLUMNS_CHANGED).then_some(("R", "RevalidateCachedQuery"));
+        let fields: Vec<_> = fields.into_iter().chain(routine).map(|(kind, text)| format!("{kind}{text}")).collect();
+        self.put_texts(b'E', &fields.iter().map(String::as_str).chain([""]).collect::<Vec<_>>());
+    }
+
+    /// Adds the description of rows, or says that there are none.
+    pub(super) fn put_columns(&mut self, columns: &[AnswerColumn], binary_columns: &[bool]) {
+        if columns.is_empty() {
+            return self.put(b'n', &[]);
+        }
+        put_message(&mut self.output, b'T', |out| {
+            out.extend((columns.len() as u16).to_be_bytes());
+            for (place, column) in columns.iter().enumerate() {
+                put_text(out, &column.name);
+                // It names no table and no place in one.
+                out.extend([0; 6]);
+                out.extend(column.type_id.to_be_bytes());
+                out.extend(column.type_bytes.to_be_bytes());
+                out.extend((-1_i32).to_be_bytes());
+                out.extend(u16::from(is_binary_at(binary_columns, place)).to_be_bytes());
+            }
+        });
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.output.len() >= BUFFER_BYTES
+    }
+
+    pub(super) async fn flush(&mut self) -> io::Result<()> {
+        self.conn.write_all(&std::mem::take(&mut self.output)).await?;
+        self.conn.flush().await
+    }
+}

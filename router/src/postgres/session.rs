@@ -1,0 +1,271 @@
+//! The flow of a session: simple queries, and the extended protocol with its statements and portals.
+
+mod execute; // runs a portal
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use meridian_sql_wire::postgres::{Bind, ClientMessage, Named, violation};
+use meridian_sql_wire::{Description, PostgresParameter, SqlError, split_statements};
+use meridian_types::limits::SQL_STATEMENT_BYTES_MAX;
+use meridian_types::{Code, Failure};
+use tokio::sync::Notify;
+
+use super::commands::Command;
+use super::connection::Connection;
+use super::portal::Portal;
+use super::settings::Settings;
+use crate::auth::Caller;
+use crate::clip::clip;
+use crate::services::Services;
+
+/// A statement, and the lengths and types of the most parameters that it can have.
+const MESSAGE_BYTES_MAX: usize = SQL_STATEMENT_BYTES_MAX + (512 << 10);
+/// Limit on the prepared statements of a session, each of which counts with its text and a kilobyte.
+const PREPARED_BYTES_MAX: usize = 16 << 20;
+/// Limit on the open portals and cursors of a session.
+const PORTALS_MAX: usize = 32;
+
+/// The end of a statement, or of the whole session.
+#[derive(Debug)]
+pub(super) enum SessionError {
+    Sql(SqlError),
+    /// The connection has ended.
+    Closed,
+}
+
+/// See the module.
+pub(super) struct Session<'a> {
+    router: &'a Arc<Services>,
+    connection: &'a mut Connection,
+    caller: Arc<Caller>,
+    cancelled: &'a Notify,
+    settings: Settings,
+    statements: BTreeMap<String, PreparedStatement>,
+    portals: BTreeMap<String, Portal>,
+    /// True if a statement of the open transaction has failed.
+    has_failed: bool,
+}
+
+struct PreparedStatement {
+    command: Arc<Command>,
+    /// Ids of the types of its parameters, as far as they are known.
+    types: Vec<u32>,
+    described: Option<Arc<Description>>,
+    bytes: usize,
+}
+
+impl From<SqlError> for SessionError {
+    fn from(error: SqlError) -> Self {
+        Self::Sql(error)
+    }
+}
+
+impl From<Failure> for SessionError {
+    fn from(failure: Failure) -> Self {
+        Self::Sql(failure.into())
+    }
+}
+
+impl From<io::Error> for SessionError {
+    fn from(_: io::Error) -> Self {
+        Self::Closed
+    }
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(
+        router: &'a Arc<Services>,
+        connection: &'a mut Connection,
+        caller: Arc<Caller>,
+        settings: Settings,
+        cancelled: &'a Notify,
+    ) -> Self {
+        let (statements, portals) = <_>::default();
+        Self { router, connection, caller, cancelled, settings, statements, portals, has_failed: false }
+    }
+
+    /// Serves messages until the client leaves or the router stops.
+    pub(super) async fn run(mut self) -> Result<(), SessionError> {
+        self.ready().await?;
+        // After an error, the extended protocol skips all messages up to the next `Sync`.
+        let (mut is_skipping, mut is_idle) = (false, true);
+        loop {
+            let (kind, message) = tokio::select! {
+                biased;
+                () = self.router.shutdown.stopped(), if is_idle => {
+                    return Err(SqlError::new(Code::NotReady, "57P01", "the router is stopping: connect again").into());
+                }
+                read = self.connection.read(MESSAGE_BYTES_MAX) => read?,
+            };
+            let outcome = match message {
+                Ok(ClientMessage::Terminate) => return Ok(()),
+                Err(error) if !b"QPB".contains(&kind) => return Err(error.into()),
+                _ if is_skipping => Ok(()),
+                Ok(message) => self.handle(message).await,
+                Err(error) => Err(error.into()),
+            };
+            match outcome {
+                Ok(()) => {}
+                Err(SessionError::Closed) => return Err(SessionError::Closed),
+                Err(SessionError::Sql(error)) => {
+                    self.connection.put_error("ERROR", &error);
+                    self.connection.flush().await?;
+                    (self.has_failed, is_skipping) = (self.settings.is_in_transaction(), kind != b'Q');
+                }
+            }
+            is_idle = kind == b'S' || kind == b'Q' && !is_skipping;
+            if is_idle {
+                is_skipping = false;
+                self.ready().await?;
+            } else if self.connection.is_full() {
+                self.connection.flush().await?;
+            }
+        }
+    }
+
+    async fn ready(&mut self) -> io::Result<()> {
+        for (name, value) in self.settings.take_changes() {
+            self.connection.put_texts(b'S', &[name, &value]);
+        }
+        let status = match self.settings.is_in_transaction() {
+            true if self.has_failed => b"E",
+            true => b"T",
+            false => {
+                self.portals.retain(|_, portal| portal.is_held);
+                b"I"
+            }
+        };
+        self.connection.put(b'Z', status);
+        self.connection.flush().await
+    }
+
+    async fn handle(&mut self, message: ClientMessage) -> Result<(), SessionError> {
+        match message {
+            ClientMessage::Query(text) => self.simple_query(&text).await?,
+            ClientMessage::Parse { name, text, types } => self.prepare(name, &text, types)?,
+            ClientMessage::Bind(bind) => self.bind(bind)?,
+            ClientMessage::Describe(Named::Statement(name)) => self.describe_statement(&name).await?,
+            ClientMessage::Describe(Named::Portal(name)) => {
+                let mut portal = self.take_portal(&name)?;
+                let description = self.describe_portal(&mut portal).await?;
+                self.connection.put_columns(&description.columns, &portal.binary_columns);
+                self.portals.insert(name, portal);
+            }
+            ClientMessage::Execute(name, rows_max) => {
+                let mut portal = self.take_portal(&name)?;
+                self.execute(&mut portal, if rows_max == 0 { u64::MAX } else { rows_max.into() }).await?;
+                self.portals.insert(name, portal);
+            }
+            ClientMessage::Close(named) => {
+                match named {
+                    Named::Statement(name) => drop(self.statements.remove(&name)),
+                    Named::Portal(name) => drop(self.portals.remove(&name)),
+                }
+                self.connection.put(b'3', &[]);
+            }
+            ClientMessage::Flush => self.connection.flush().await?,
+            ClientMessage::Sync | ClientMessage::Terminate => {}
+            ClientMessage::Password(_) => return Err(violation("the session has begun, and needs no password").into()),
+        }
+        Ok(())
+    }
+
+    async fn simple_query(&mut self, text: &str) -> Result<(), SessionError> {
+        let statements = split_statements(text);
+        if statements.is_empty() {
+            self.connection.put(b'I', &[]);
+        }
+        for statement in statements {
+            let mut portal = Portal::new(Arc::new(Command::parse(statement)?), Vec::new(), Vec::new());
+            let description = self.describe_portal(&mut portal).await?;
+            if !description.columns.is_empty() {
+                self.connection.put_columns(&description.columns, &portal.binary_columns);
+            }
+            self.execute(&mut portal, u64::MAX).await?;
+        }
+        Ok(())
+    }
+
+    fn prepare(&mut self, name: String, text: &str, types: Vec<u32>) -> Result<(), SqlError> {
+        let command = match split_statements(text)[..] {
+            [] => Command::Empty,
+            [statement] => Command::parse(statement)?,
+            _ => {
+                return Err(SqlError::new(
+                    Code::BadQuery,
+                    "42601",
+                    "a prepared statement cannot have several commands",
+                ));
+            }
+        };
+        let bytes = name.len() + text.len() + size_of_val(&types[..]) + (1 << 10);
+        if !name.is_empty() {
+            if self.statements.contains_key(&name) {
+                let text = format!("prepared statement {:?} already exists", clip(&name, 64));
+                return Err(SqlError::new(Code::BadQuery, "42P05", text));
+            }
+            if self.statements.values().map(|statement| statement.bytes).sum::<usize>() + bytes > PREPARED_BYTES_MAX {
+                let limit = PREPARED_BYTES_MAX >> 20;
+                let text = format!("the session has {limit} MiB of prepared statements, its limit: deallocate some");
+                return Err(Failure::new(Code::OverLimit, text).into());
+            }
+        }
+        self.statements.insert(name, PreparedStatement { command: Arc::new(command), types, described: None, bytes });
+        self.connection.put(b'1', &[]);
+        Ok(())
+    }
+
+    fn bind(&mut self, Bind { portal: name, statement, values, binary_columns }: Bind) -> Result<(), SqlError> {
+        let statement = self.statement(&statement)?;
+        let parameters = values.into_iter().enumerate().map(|(place, (is_binary, value))| PostgresParameter {
+            type_id: statement.types.get(place).copied().unwrap_or_default(),
+            is_binary,
+            value,
+        });
+        let portal = Portal::new(Arc::clone(&statement.command), parameters.collect(), binary_columns);
+        let portal = Portal { described: statement.described.clone(), ..portal };
+        self.add_portal(name, portal)?;
+        self.connection.put(b'2', &[]);
+        Ok(())
+    }
+
+    async fn describe_statement(&mut self, name: &str) -> Result<(), SessionError> {
+        let PreparedStatement { command, types, .. } = self.statement(name)?;
+        let parameters =
+            types.iter().map(|type_id| PostgresParameter { type_id: *type_id, ..<_>::default() }).collect();
+        let mut portal = Portal::new(Arc::clone(command), parameters, Vec::new());
+        let description = Arc::new(self.describe(&mut portal).await?);
+        let types = description.parameters.iter().flat_map(|type_id| type_id.to_be_bytes());
+        let count = (description.parameters.len() as u16).to_be_bytes();
+        self.connection.put(b't', &count.into_iter().chain(types).collect::<Vec<_>>());
+        self.connection.put_columns(if description.copies.is_some() { &[] } else { &description.columns }, &[]);
+        let statement = self.statement(name)?;
+        (statement.types, statement.described) = (description.parameters.clone(), Some(description));
+        Ok(())
+    }
+
+    fn statement(&mut self, name: &str) -> Result<&mut PreparedStatement, SqlError> {
+        let text = || format!("prepared statement {:?} does not exist", clip(name, 64));
+        self.statements.get_mut(name).ok_or_else(|| SqlError::new(Code::BadQuery, "26000", text()))
+    }
+
+    fn add_portal(&mut self, name: String, portal: Portal) -> Result<(), SqlError> {
+        if !name.is_empty() && self.portals.contains_key(&name) {
+            return Err(SqlError::new(Code::BadQuery, "42P03", format!("cursor {:?} already exists", clip(&name, 64))));
+        }
+        if !name.is_empty() && self.portals.len() >= PORTALS_MAX {
+            let text = format!("the session has {PORTALS_MAX} open cursors, its limit: close some");
+            return Err(Failure::new(Code::OverLimit, text).into());
+        }
+        self.portals.insert(name, portal);
+        Ok(())
+    }
+
+    /// Takes a portal out of the session. If it fails, it is not put back, and that cancels its query.
+    fn take_portal(&mut self, name: &str) -> Result<Portal, SqlError> {
+        let text = || format!("cursor {:?} does not exist", clip(name, 64));
+        self.portals.remove(name).ok_or_else(|| SqlError::new(Code::BadQuery, "34000", text()))
+    }
+}

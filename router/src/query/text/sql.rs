@@ -1,0 +1,216 @@
+//! Queries in SQL. A worker process plans and computes each, and this module gets for it what it asks for, as far as
+//! the caller may have that. Why: docs/internals/design/sql.md.
+
+mod questions; // answers to the questions of a worker
+mod workers; // the pool of processes
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use meridian_language::{Format, InfluxqlQuery};
+use meridian_sql_wire::{Completion, Description, FromWorker, Parameters, SqlError, SqlInput, SqlRequest, ToWorker};
+use meridian_types::limits::SQL_STATEMENT_BYTES_MAX;
+use meridian_types::{ClusterVersion, Code, Failure};
+use parking_lot::Mutex;
+
+use self::questions::WorkerQuestions;
+pub(crate) use self::workers::SqlWorkers;
+use self::workers::WorkerConnection;
+use super::{TextQuery, TextReply, WHOLE_BYTES_MAX};
+use crate::auth::RequestContext;
+use crate::query::{Query, QueryDriver, QueryService, QuerySummary};
+
+/// Limit on an answer of InfluxQL that becomes a table. It is held whole, since its last series may add a column.
+const INFLUXQL_ANSWER_BYTES_MAX: usize = 32 << 20;
+
+/// The answer to a statement. It is complete if its parts end without an error.
+pub(crate) struct SqlAnswer {
+    pub(crate) description: Description,
+    pub(crate) parts: BoxStream<'static, Result<SqlPart, SqlError>>,
+}
+
+/// A part of an answer.
+#[derive(Debug)]
+pub(crate) enum SqlPart {
+    /// Comes first, and is taken out of [`SqlAnswer::parts`].
+    Description(Description),
+    /// Bytes in the format of the request.
+    Data(Bytes),
+    /// Comes last.
+    End(Completion),
+}
+
+struct SqlQuery {
+    request: SqlRequest,
+    /// The body of the request's frame.
+    body: Bytes,
+    /// The last error of the statement itself. A `Failure` has no place for its SQLSTATE.
+    error: Arc<Mutex<Option<SqlError>>>,
+}
+
+impl SqlAnswer {
+    /// Returns only the bytes.
+    pub(crate) fn into_data(self) -> BoxStream<'static, Result<Bytes, Failure>> {
+        let data = self.parts.try_filter_map(async |part| match part {
+            SqlPart::Data(bytes) => Ok(Some(bytes)),
+            SqlPart::Description(_) | SqlPart::End(_) => Ok(None),
+        });
+        data.map_err(|error| error.to_failure()).boxed()
+    }
+}
+
+impl QueryService {
+    /// Answers a statement in SQL.
+    pub(crate) async fn query_sql(
+        self: &Arc<Self>,
+        context: RequestContext,
+        request: SqlRequest,
+    ) -> Result<SqlAnswer, SqlError> {
+        self.start_sql(context, request, Bytes::new()).await
+    }
+
+    /// Answers InfluxQL with one table, as InfluxDB 3 does. Of the request, only the format counts.
+    pub(crate) async fn query_influxql_table(
+        self: &Arc<Self>,
+        context: RequestContext,
+        query: InfluxqlQuery,
+        request: SqlRequest,
+    ) -> Result<SqlAnswer, SqlError> {
+        let query = InfluxqlQuery { format: Format::MessagePackChunks(0), is_strict: true, ..query };
+        let answer = match self.query_text(context.clone(), TextQuery::influxql(query, false)).await? {
+            TextReply::Whole(bytes) => bytes,
+            TextReply::Parts(first, mut rest) => {
+                let mut all = first.concat();
+                while let Some(part) = rest.try_next().await? {
+                    all.extend_from_slice(&part);
+                    if all.len() > INFLUXQL_ANSWER_BYTES_MAX {
+                        let limit = INFLUXQL_ANSWER_BYTES_MAX >> 20;
+                        let text = format!("the answer is over the limit of {limit} MiB: use SQL, or /query");
+                        return Err(Failure::new(Code::OverLimit, text).into());
+                    }
+                }
+                all
+            }
+        };
+        let request = SqlRequest { input: SqlInput::InfluxqlAnswer, parameters: Parameters::None, ..request };
+        self.start_sql(context, request, answer.into()).await
+    }
+
+    async fn start_sql(
+        self: &Arc<Self>,
+        context: RequestContext,
+        request: SqlRequest,
+        body: Bytes,
+    ) -> Result<SqlAnswer, SqlError> {
+        let text = if let SqlInput::Statement(text) = &request.input { text } else { "" };
+        let bytes = text.len() + parameter_bytes(&request.parameters);
+        if bytes > SQL_STATEMENT_BYTES_MAX {
+            let text =
+                format!("the statement has {bytes} bytes, over the limit of {SQL_STATEMENT_BYTES_MAX}: split it");
+            return Err(Failure::new(Code::OverLimit, text).into());
+        }
+        let summary = QuerySummary::new("sql", &request.session.database, text, bytes + body.len());
+        let span =
+            tracing::info_span!("ask", endpoint = "sql", trace = context.trace.as_ref().map(tracing::field::display));
+        let error = Arc::<Mutex<Option<SqlError>>>::default();
+        let query = SqlQuery { request, body, error: Arc::clone(&error) };
+        let with_sqlstate = move |failure: Failure| {
+            error.lock().take().filter(|own| own.to_failure() == failure).unwrap_or_else(|| failure.into())
+        };
+        let (first, rest) = self.start_query(context, query, summary, span, is_long).await.map_err(&with_sqlstate)?;
+        let mut first = first.into_iter();
+        let Some(SqlPart::Description(description)) = first.next() else {
+            return Err(Failure::new(Code::Internal, "the answer does not begin with its description").into());
+        };
+        let rest = stream::iter(rest).flatten().map_err(with_sqlstate);
+        Ok(SqlAnswer { description, parts: stream::iter(first).map(Ok).chain(rest).boxed() })
+    }
+}
+
+fn parameter_bytes(parameters: &Parameters) -> usize {
+    match parameters {
+        Parameters::None => 0,
+        Parameters::Json(text) => text.len(),
+        Parameters::Postgres(all) => all.iter().flat_map(|one| &one.value).map(Vec::len).sum(),
+        Parameters::Arrow(bytes) => bytes.len(),
+    }
+}
+
+fn is_long(parts: &[SqlPart]) -> bool {
+    let bytes = parts.iter().map(|part| if let SqlPart::Data(bytes) = part { bytes.len() } else { 0 });
+    bytes.sum::<usize>() > WHOLE_BYTES_MAX
+}
+
+impl Query for SqlQuery {
+    type Part = SqlPart;
+
+    async fn attempt(&self, driver: &mut QueryDriver<'_, SqlPart>) -> Result<(), Failure> {
+        let (workers, handle) = (&driver.service.sql_workers, driver.handle.clone());
+        let mut lease = workers.lease().await?;
+        let (connection, memory) = lease.parts();
+        // Whatever ends this early drops the lease, and that kills the worker.
+        let outcome = tokio::select! {
+            biased;
+            outcome = Box::pin(self.converse(driver, connection)) => outcome?,
+            failure = memory.watch(&handle) => return Err(failure),
+        };
+        lease.give_back();
+        for part in outcome? {
+            driver.send(part).await?;
+        }
+        Ok(())
+    }
+}
+
+impl SqlQuery {
+    /// Serves the worker until it has ended the request. Returns the parts that are left to send, or the failure of
+    /// the statement. After an outer error, the worker is in an unknown state.
+    async fn converse(
+        &self,
+        driver: &mut QueryDriver<'_, SqlPart>,
+        mut worker: WorkerConnection<'_>,
+    ) -> Result<Result<Vec<SqlPart>, Failure>, Failure> {
+        let has_row_field = driver.map.map().cluster_version() >= ClusterVersion::V0_4;
+        let (request, now) = (Box::new(self.request.clone()), driver.service.env.clock.wall().nanos());
+        worker.send(&ToWorker::Run { request, now, has_row_field }, &self.body).await?;
+        let mut questions = WorkerQuestions::new(driver, &self.request.session.database);
+        // Held back until there is data, because a query that has sent anything cannot begin again.
+        let mut description = Some(Description::default());
+        let mut failed = None;
+        loop {
+            match worker.receive().await? {
+                (FromWorker::Description(sent), _) => description = description.and(Some(sent)),
+                (FromWorker::Part, body) => {
+                    let service = driver.service;
+                    for part in description.take().map(SqlPart::Description).into_iter().chain([SqlPart::Data(body)]) {
+                        tokio::select! {
+                            biased;
+                            sent = driver.send(part) => sent?,
+                            failure = service.sql_workers.needed_by_others() => return Err(failure),
+                        }
+                    }
+                }
+                (FromWorker::Close(scan), _) => questions.close(scan),
+                (FromWorker::End(outcome), _) => {
+                    return Ok(match (failed, outcome) {
+                        (Some(failure), _) => Err(failure),
+                        (None, Ok(completion)) => {
+                            let description = description.map(SqlPart::Description);
+                            Ok(description.into_iter().chain([SqlPart::End(completion)]).collect())
+                        }
+                        (None, Err(error)) => Err(self.error.lock().insert(error).to_failure()),
+                    });
+                }
+                (question, body) => match questions.answer(driver, question, &body).await {
+                    Ok((answer, body)) => worker.send(&answer, &body).await?,
+                    Err(failure) => {
+                        failed.get_or_insert(failure);
+                        worker.send(&ToWorker::Failed, &[]).await?;
+                    }
+                },
+            }
+        }
+    }
+}
