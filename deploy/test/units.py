@@ -168,6 +168,8 @@ def check_services(machine: Machine) -> None:
         return "2023-11-14T22:13:20" in machine.try_run(query).stdout
 
     machine.wait("a row was written and read through them", is_there)
+    count = machine.run("meridian query --db demo --format csv --sql 'SELECT count(*) FROM m'")
+    expect(count.split()[-1] == "1", "the router may start a worker for SQL", count)
     check_what_hardening_hides(machine)
     check_backups(machine)
     check_pipelines(machine, query)

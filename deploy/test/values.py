@@ -45,6 +45,12 @@ class Chart(unittest.TestCase):
         [router] = templates("--set=nodes.region=rome")["router"]["spec"]["containers"]
         self.assertIn({"name": "MERIDIAN_REGION", "value": "rome"}, router["env"])
 
+    def test_routers_listen_for_postgres_only_if_asked(self) -> None:
+        for is_on in [False, True]:
+            [router] = templates(*set_values("routers", {"postgres": is_on}))["router"]["spec"]["containers"]
+            self.assertEqual("--postgres=0.0.0.0:7432" in router["args"], is_on)
+            self.assertEqual(7432 in [port["containerPort"] for port in router["ports"]], is_on)
+
     def test_routers_get_the_alertmanagers_and_their_secrets(self) -> None:
         alertmanager = {"urls": ["https://a:9093", "https://b:9093"], "secret": "login", "caSecret": "ca"}
         options = set_values("routers", {"alertmanager": alertmanager, "externalUrl": "https://db.example.org"})

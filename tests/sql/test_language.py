@@ -180,6 +180,13 @@ def test_an_expression_means_what_it_does_in_postgresql(db, expression, value):
 def test_dates_and_local_times_are_those_of_the_session(db):
     db.connection.execute("SET TimeZone = 'Atlantic/Azores'")
     assert db.value("SELECT max(time)::timestamp::text FROM sensors")[11:16] == "02:00"
+    for number in ["to_timestamp(1767225600)", "to_timestamp(1767225600.0)", "to_timestamp_millis(1767225600000)"]:
+        assert db.value(f"SELECT {number}") == NEW_YEAR
+    for origin in ["'2020-01-01'", "timestamp '2020-01-01'", "timestamptz '2020-01-01'"]:
+        assert db.value(f"SELECT date_bin('1 day', max(time), {origin}) FROM sensors") == NEW_YEAR + HOUR
+    assert db.value("SELECT max(time) - '2026-01-01' FROM sensors") == 2 * HOUR
+    hours = "to_timestamp(floor(extract(epoch from time)/3600)*3600)"
+    assert "Left to the worker" not in db.plan(f"SELECT {hours}, count(*) FROM sensors GROUP BY 1")
     assert db.value("SELECT count(*) FROM sensors WHERE time < %s", NEW_YEAR.date()) == 2
     assert db.connection.execute("DELETE FROM sensors WHERE time >= date '2026-01-01'").rowcount == 2
 

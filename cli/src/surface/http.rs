@@ -1,9 +1,11 @@
 //! Lists the HTTP paths of routers and nodes with their methods and query parameters: those of the OpenAPI document,
 //! and those that the source code routes without a description.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 use syn::visit::Visit;
-use syn::{Expr, ExprMethodCall, Lit};
+use syn::{Expr, ExprLit, ExprMethodCall, ItemConst, Lit};
 
 use super::rust::text;
 use super::{Lines, read};
@@ -13,7 +15,7 @@ pub(super) fn paths() -> Lines {
     for (server, path) in [("router", "router/src/http/mod.rs"), ("node", "node/src/http.rs")] {
         let source = read(path).unwrap_or_else(|| panic!("{path} is not there"));
         let file = syn::parse_file(&source).unwrap_or_else(|error| panic!("{path}: {error}"));
-        Routes { server, lines: &mut lines }.visit_file(&file);
+        Routes { server, lines: &mut lines, constants: BTreeMap::new() }.visit_file(&file);
     }
     lines
 }
@@ -37,17 +39,26 @@ fn documented() -> Lines {
 struct Routes<'a> {
     server: &'static str,
     lines: &'a mut Lines,
+    /// The constants so far that are strings, by their names.
+    constants: BTreeMap<String, String>,
 }
 
 impl<'ast> Visit<'ast> for Routes<'_> {
+    fn visit_item_const(&mut self, item: &'ast ItemConst) {
+        self.constants.extend(string_of(&item.expr).map(|value| (item.ident.to_string(), value)));
+    }
+
     fn visit_expr_method_call(&mut self, call: &'ast ExprMethodCall) {
         if call.method == "route" {
-            let Some(Expr::Lit(path)) = call.args.first() else { panic!("{} is no path in words", text(&call.args)) };
-            let Lit::Str(path) = &path.lit else { panic!("{} is no path in words", text(path)) };
-            self.served(&path.value(), &call.args[1]);
+            let path = string_of(&call.args[0]).or_else(|| self.constants.get(&text(&call.args[0])).cloned());
+            self.served(&path.unwrap_or_else(|| panic!("{} has no constant path", text(&call.args))), &call.args[1]);
         }
         syn::visit::visit_expr_method_call(self, call);
     }
+}
+
+fn string_of(expression: &Expr) -> Option<String> {
+    if let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = expression { Some(text.value()) } else { None }
 }
 
 impl Routes<'_> {

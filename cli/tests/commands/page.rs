@@ -1,12 +1,13 @@
 //! Reads a help page: the flags, what they take, and which are required.
 
-/// Flags that are not drawn. The first four take whole queries, for which the manual's examples are run; the next two
+/// Flags that are not drawn. The first five take whole queries, for which the manual's examples are run; the next two
 /// have tests of their own in the router, the next seven in `steps.rs`, and the credentials in `tests`.
-const NOT_DRAWN: [&str; 18] = [
+const NOT_DRAWN: [&str; 19] = [
     "--max-staleness",
     "--flux",
     "--influxql",
     "--promql",
+    "--sql",
     "--explain",
     "--time-zone",
     "--with-empty",

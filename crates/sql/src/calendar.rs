@@ -3,6 +3,7 @@
 
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::config::ConfigOptions;
 use datafusion::functions::datetime::expr_fn::to_local_time;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, binary_expr, cast, lit};
@@ -41,6 +42,7 @@ impl ExprPlanner for TimeOperators {
             (DataType::Interval(_) | DataType::Duration(_), _, Some(interval)) => (both.left, lit(interval)),
             _ if COMPARISONS.contains(&operator) => return Ok(PlannerResult::Original(both)),
             (DataType::Timestamp(..), _, Some(interval)) => (both.left, lit(interval)),
+            (time @ DataType::Timestamp(..), DataType::Utf8, None) => (both.left, cast(both.right, time)),
             (DataType::Date32, DataType::Interval(_) | DataType::Duration(_), _) => {
                 (cast(both.left, LOCAL_TIME), both.right)
             }
@@ -53,8 +55,9 @@ impl ExprPlanner for TimeOperators {
     }
 }
 
-/// Changes the operands of an expression that has its types. Its own type stays.
+/// Changes the operands of an expression that has its types. Its own type stays the same.
 pub(crate) fn rewrite(expression: &mut Expr, type_of: &dyn Fn(&Expr) -> DataType) {
+    count_from_utc(expression, type_of);
     let mut compared: Vec<&mut Expr> = Vec::new();
     match expression {
         Expr::BinaryExpr(both) if COMPARISONS.contains(&both.op) => {
@@ -77,6 +80,14 @@ pub(crate) fn rewrite(expression: &mut Expr, type_of: &dyn Fn(&Expr) -> DataType
             ("date_part", [_, span]) if matches!(type_of(span), DataType::Duration(_)) => {
                 wrap(span, |span| in_days_and_time(cast(span, INTERVAL)));
             }
+            ("date_bin", [_, time, origin]) => {
+                // An origin without a zone has been taken for one in UTC.
+                let zoned = type_of(time);
+                wrap(origin, |origin| match origin {
+                    Expr::Cast(outer) if *outer.field.data_type() != LOCAL_TIME => cast(*outer.expr, zoned),
+                    other => cast(other, zoned),
+                });
+            }
             ("date_bin_wallclock" | "date_bin_wallclock_gapfill", [_, time, rest @ ..]) => {
                 let has_zone = rest.iter().any(|one| type_of(one) == DataType::Utf8);
                 if let (DataType::Timestamp(_, Some(zone)), false) = (type_of(time), has_zone) {
@@ -89,6 +100,19 @@ pub(crate) fn rewrite(expression: &mut Expr, type_of: &dyn Fn(&Expr) -> DataType
     }
     compare_as_instants(&mut compared, type_of);
     compared.into_iter().for_each(|operand| make_comparable(operand, type_of));
+}
+
+/// `to_timestamp` and its relatives would count a number from 1970 on the clock of the session.
+fn count_from_utc(expression: &mut Expr, type_of: &dyn Fn(&Expr) -> DataType) {
+    let Expr::ScalarFunction(call) = &*expression else { return };
+    if !call.name().starts_with("to_timestamp") || !matches!(&call.args[..], [number] if type_of(number).is_numeric()) {
+        return;
+    }
+    let (mut options, zoned) = (ConfigOptions::new(), type_of(expression));
+    options.execution.time_zone = "UTC".parse().ok();
+    if let Some(in_utc) = call.func.inner().with_updated_config(&options) {
+        *expression = cast(in_utc.call(call.args.clone()), zoned);
+    }
 }
 
 /// DataFusion compares a time with dates by casting all to local times. Shards can only compare the time itself.

@@ -94,7 +94,11 @@ pub(crate) fn for_client(error: &DataFusionError) -> SqlError {
         DataFusionError::Plan(text) if text.starts_with("Invalid function") => query("42883", &unknown_function(text)),
         DataFusionError::NotImplemented(text) => query("0A000", &format!("not supported: {text}")),
         DataFusionError::SQL(inner, _) => query("42601", &inner.to_string()),
-        DataFusionError::Plan(text) => query("42000", text),
+        // Our own error about the types of arguments is inside its text.
+        DataFusionError::Plan(text) => match text.split_once("External error: ") {
+            Some((_, own)) => query("42883", own.split(". No function").next().unwrap_or(own)),
+            None => query("42000", text),
+        },
         DataFusionError::Execution(text) => query("22000", text),
         // DataFusion calls some mistakes of users internal, such as an argument of the wrong type.
         DataFusionError::Internal(text) => query("XX000", text),

@@ -134,7 +134,9 @@ function asLists(json) {
 function toSeries(columns, rows) {
   const samples = columns.map((_, column) => rows.find((row) => row[column] !== null)?.[column] ?? null);
   const places = [...columns.keys()];
-  const timeColumns = places.filter((column) => rows.every((row) => INSTANT.test(String(row[column] ?? samples[column]))));
+  const timeColumns = places.filter((column) =>
+    rows.every((row) => INSTANT.test(String(row[column] ?? samples[column]))),
+  );
   const texts = places.filter((column) => typeof samples[column] === "string" && !timeColumns.includes(column));
   const whole = { columns, rows, key: [], timeColumns, labels: [] };
   if (rows.length === 0) return [];

@@ -40,7 +40,13 @@ impl Step {
         let median = *distances.get(distances.len() / 2).filter(|_| distances.len() + 1 >= VALUES_MIN)?;
         let is_even = distances.iter().all(|distance| distance % median == 0);
         let months = [1, 3, 6, 12].into_iter().find(|months| (median - YEAR / 12 * months).abs() < 3 * DAY);
-        Some(months.filter(|_| !is_even).map_or(Self::Nanos(median), Self::Months))
+        let jitters = 2 * distances.iter().filter(|distance| **distance == median).count() <= distances.len();
+        // Where times jitter, the median is off by a little, which would add up over many steps.
+        let single: Vec<i64> =
+            distances.into_iter().filter(|distance| distance.abs_diff(median) < median.unsigned_abs() / 2).collect();
+        let mean = single.iter().map(|distance| i128::from(*distance)).sum::<i128>().checked_div(single.len() as i128);
+        let usual = mean.and_then(|mean| mean.try_into().ok()).filter(|_| jitters && !is_even).unwrap_or(median);
+        Some(months.filter(|_| !is_even).map_or(Self::Nanos(usual), Self::Months))
     }
 
     fn nanos(self) -> i64 {
@@ -117,7 +123,10 @@ fn repetition(values: &[f64], period: usize) -> f64 {
     if !(2..=PERIOD_MAX).contains(&period) || values.len() < 2 * period {
         return 0.0;
     }
-    let rest = without_trend(values, period);
+    let mut rest = without_trend(values, period);
+    // A window of even width is off its centre, which leaves a constant of a slope.
+    let level = median(&mut rest.clone());
+    rest.iter_mut().for_each(|value| *value -= level);
     let (early, late) = (&rest[..rest.len() - period], &rest[period..]);
     let product = |a: &[f64], b: &[f64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
     let spread = (product(early, early) * product(late, late)).sqrt();

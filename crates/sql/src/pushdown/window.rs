@@ -1,6 +1,6 @@
 //! Recognizes the expressions that put the rows of a table into windows of time.
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator};
 use jiff::tz::TimeZone;
@@ -22,6 +22,13 @@ pub(super) fn windows_of(expression: &Expr, table: &StoredTable) -> Option<Windo
         Expr::ScalarFunction(call) => call,
         Expr::Cast(cast) if is_time(&cast.expr) && *cast.field.data_type() == DataType::Date32 => {
             return local(Span::nanos(DAY), 0);
+        }
+        // Only the zone changes, in which the same instant is shown.
+        Expr::Cast(cast)
+            if matches!(cast.field.data_type(), DataType::Timestamp(TimeUnit::Nanosecond, Some(_)))
+                && matches!(&*cast.expr, Expr::ScalarFunction(call) if call.name() == "to_timestamp") =>
+        {
+            return windows_of(&cast.expr, table);
         }
         _ => return fixed(epoch_seconds(expression, &is_time)?.checked_mul(SECOND)?, 0),
     };
