@@ -23,6 +23,12 @@ ROUTES = {
     ("POST", "/api/v2/write"): ("write", "?bucket=a", "m v=1 1"),
     ("POST", "/api/v2/delete"): ("delete", "?bucket=a", ALL_TIME),
     ("POST", "/api/v2/query"): ("read", "", '{"query": "from(bucket: \\"a\\") |> range(start: 0)"}'),
+    ("POST", "/api/v3/write_lp"): ("write", "?db=a", "m v=1 1"),
+    **{(method, "/api/v3/query_sql"): ("read", "?db=a&q=SHOW+TABLES", "") for method in ["GET", "POST"]},
+    **{(method, "/api/v3/query_influxql"): ("read", "?db=a&q=SHOW+MEASUREMENTS", "") for method in ["GET", "POST"]},
+    ("GET", "/api/v3/configure/database"): ("other", "", ""),
+    ("POST", "/api/v3/configure/database"): ("root", "", '{"db": "made_v3"}'),
+    ("DELETE", "/api/v3/configure/database"): ("root", "?db=doomed_v3", ""),
 }
 # An empty message, compressed by snappy.
 SNAPPY = "\0"

@@ -118,7 +118,7 @@ class SurvivalCase(unittest.TestCase):
         least, query, body = ROUTES.get((method, path), ("", "", ""))
         # An admin's request would drop the database, whatever its body is.
         bucket = "0" * 16 if kind == "malformed body" else self.bucket
-        target = path.format(id=bucket, run=bucket, database="a", label="x", path="index.html") + query
+        target = path.format(id=bucket, run=bucket, database="a", label="x", path="index.html", method="DoGet") + query
         status = self.send_http(kind, method, target, body)
         self.assertNotEqual(status, 500)
         if least and kind in INVALID:

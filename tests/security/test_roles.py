@@ -79,11 +79,12 @@ class Roles(unittest.TestCase):
         return [("authorization", f"Bearer {self.cluster.secrets.get(token, token)}")] if token else []
 
     def test_each_route(self):
-        self.cluster.cli("db", "create", "doomed")
+        for database in ["doomed", "doomed_v3"]:
+            self.cluster.cli("db", "create", database)
         ids = self.buckets("root")
         for process, method, path in surface_routes():
-            # Tasks go by their owners: see test_tasks.py.
-            if (method == "GET" and path in PUBLIC) or path.startswith("/api/v2/tasks"):
+            # Tasks go by their owners: see test_tasks.py. Flight is gRPC: see sql/test_security.py.
+            if (method == "GET" and path in PUBLIC) or path.startswith(("/api/v2/tasks", "/arrow.flight")):
                 continue
             with self.subTest(f"{process} {method} {path}"):
                 least, query, body = ROUTES[method, path]

@@ -1,10 +1,12 @@
 """psql and psycopg: catalogues, parameters, cursors, COPY, transactions and cancelling."""
 
 import os
+import re
 import signal
 import subprocess
 import tempfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -12,6 +14,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from harness.dev import dev_server
+from harness.ports import unused_address
 from harness.processes import wait_until
 from sql.server import Database, SqlCluster
 
@@ -175,3 +179,18 @@ def test_an_open_cursor_gives_way_if_others_wait_for_its_worker():
                 cursor.fetchall()
             cursor.close()
         cluster.stop()
+
+
+def test_two_dev_clusters_that_start_together_get_different_ports(tmp_path):
+    def start(name):
+        with dev_server(tmp_path / name / "data", unused_address(), unused_address()) as server:
+            [address] = wait_until(lambda: re.findall(r"PostgreSQL at (\S+)", server.log.read_text()), "it is named")
+            psycopg.connect(f"postgresql://anyone@{address}/postgres").close()
+            both.wait(60)
+            return address
+
+    both = threading.Barrier(2)
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    with ThreadPoolExecutor() as pool:
+        assert len(set(pool.map(start, "ab"))) == 2

@@ -34,6 +34,8 @@ const READY_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for one answer of a node.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 const POSTGRES: &str = "127.0.0.1:7432";
+/// Held until the router listens at [`POSTGRES`]. Two clusters that start together would otherwise both find that free.
+const POSTGRES_CLAIM: &str = "127.0.0.2:7432";
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
 /// Start a whole cluster on this machine: storage nodes and a router, replicated and fsynced
@@ -124,11 +126,13 @@ pub(crate) struct MachineShare {
     memory_limit_bytes: u64,
 }
 
-/// All that is put into the catalogue at each start.
+/// All that is put into the catalogue at each start, and what is given up then.
 #[derive(Debug)]
 struct StartupChanges {
     admin_token: Option<Secret>,
     setup: Option<Setup>,
+    /// The listener at [`POSTGRES_CLAIM`].
+    port_claim: Option<Box<dyn Listener>>,
 }
 
 /// The nodes and the router of a cluster, as tasks or as child processes. `stop` ends them in order, and gets a bounded
@@ -163,12 +167,15 @@ pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), C
             "stop what listens there, such as another `meridian dev`, or choose other addresses with --http and --grpc";
         serve::check_free(&env, address).await.map_err(|failure| CliError::with_help(failure, help))?;
     }
+    let mut port_claim = None;
     if args.router.postgres.is_none() && env.sql_workers.is_some() {
         let _held = (env.net.listen(&args.http).await, env.net.listen(&args.grpc).await);
-        args.router.postgres = Some(free_address(&env, POSTGRES).await?.local_addr());
+        port_claim = env.net.listen(POSTGRES_CLAIM).await.ok();
+        let wanted = if port_claim.is_some() { POSTGRES } else { "127.0.0.1:0" };
+        args.router.postgres = Some(free_address(&env, wanted).await?.local_addr());
     }
     let admin_token = credentials::admin_token(&env, &args.admin_token_file).await?;
-    let changes = StartupChanges { admin_token, setup };
+    let changes = StartupChanges { admin_token, setup, port_claim };
     let env = security::with_audit_log(env, args.audit_log.clone())?;
     meridian_env::real::make_files_private_unless_shared(&args.data);
     let (_lock, record) = record::open(&env, &args.data, args.regions.clone(), args.shards).await?;
@@ -237,6 +244,7 @@ async fn up(
         ..sizing::router_defaults(memory_share(args, record))
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;
+    drop(changes.port_claim);
     record.formed = true;
     record::save(env, &args.data, record).await?;
     if let Some(setup) = changes.setup {

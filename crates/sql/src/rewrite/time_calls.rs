@@ -24,6 +24,9 @@ pub(super) fn rewrite(name: &str, arguments: &mut Vec<FunctionArg>, is_postgres:
                 _ => {}
             }
         }
+        ("date_bin", [_, _, FunctionArg::Unnamed(FunctionArgExpr::Expr(origin))]) if text_of(origin).is_some() => {
+            *origin = template("CAST($1 AS TIMESTAMP WITH TIME ZONE)", std::slice::from_ref(origin))?;
+        }
         ("date_trunc", [_, _, _]) => {
             return template("(date_trunc($1, ($2) AT TIME ZONE $3) AT TIME ZONE $3)", &unnamed(arguments)).map(Some);
         }
