@@ -65,7 +65,7 @@ def digest(result):
         return {"values": len(numbers), "sum": sum(numbers)}
     fields = [result.column(name) for name in result.column_names if "usage" in name]
     sums = [pyarrow.compute.sum(field).as_py() or 0 for field in fields]
-    return {"values": len(fields) * result.num_rows, "sum": sum(sums)}
+    return {"values": len(fields) * result.num_rows, "sum": float(sum(sums))}
 
 
 def answer(engine, order):

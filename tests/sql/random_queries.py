@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-CHANGES = [datetime(2024, 3, 31, 1, tzinfo=UTC), datetime(2024, 10, 27, 1, tzinfo=UTC)]
+# They lie ahead, since only there can a resize put its border.
+CHANGES = [datetime(2036, 3, 30, 1, tzinfo=UTC), datetime(2036, 10, 26, 1, tzinfo=UTC)]
 ZONES = ["UTC", "Europe/Berlin", "Asia/Kolkata"]
 COLUMNS = "time TIMESTAMPTZ, host TEXT, site TEXT, b BOOL, f DOUBLE, i BIGINT, s TEXT"
 HOSTS, SITES, TEXTS = ["a", "b", "a.b", "ü", "A"], ["x", "y%"], ["", "on", "off", "it's"]

@@ -24,10 +24,14 @@ def plain(value):
     return float(value) if isinstance(value, Decimal | int) and not isinstance(value, bool) else value
 
 
+def sort_key(value):
+    """Rounds away what the order of a sum changes, but no digit of a time."""
+    return f"{value + 0.0:.12g}" if isinstance(value, float) and abs(value) < 1e6 else repr(value)
+
+
 def normal(rows, is_ordered):
     rows = [[plain(value) for value in row] for row in rows]
-    rounded = lambda row: [f"{value + 0.0:.15g}" if isinstance(value, float) else repr(value) for value in row]  # noqa: E731
-    return rows if is_ordered else sorted(rows, key=rounded)
+    return rows if is_ordered else sorted(rows, key=lambda row: list(map(sort_key, row)))
 
 
 def is_same(found, expected):
@@ -37,6 +41,10 @@ def is_same(found, expected):
         # Times are as large as that, and must be exact.
         return found == expected or (abs(found) < 1e6 and math.isclose(found, expected, rel_tol=1e-9, abs_tol=1e-7))
     return found == expected
+
+
+def allow_future(database):
+    database.cluster.meridian("db", "alter", database.name, "--future", "6000w")
 
 
 def compare(database, count, seed):
@@ -68,6 +76,7 @@ def compare(database, count, seed):
 
 @pytest.mark.parametrize("count", [100, pytest.param(2_000, marks=pytest.mark.slow)])
 def test_answers_are_those_of_duckdb(db, count):
+    allow_future(db)
     db.write(*map(random_queries.line, ROWS))
     compare(db, count, SEED + count)
 
@@ -77,6 +86,7 @@ def test_five_shards_in_three_epochs_give_the_same():
     with tempfile.TemporaryDirectory() as folder:
         cluster = SqlCluster(folder, 2)
         with Database(cluster, "resized") as database:
+            allow_future(database)
             for border, shards in zip(random_queries.CHANGES, [1, 2], strict=True):
                 # The border is `--start-in` after the newest point, rounded up.
                 database.write(f"mark v=1 {int(border.timestamp()) * 1000 - 20_500}", precision="ms")

@@ -87,6 +87,11 @@ def test_explain_says_why_something_stays_in_the_worker(db):
     assert "the shards cannot compute median" in db.plan("SELECT median(temperature) FROM sensors")
 
 
+def test_a_condition_in_the_worker_keeps_the_columns_apart(db):
+    text = "SELECT temperature, city FROM sensors WHERE length(city) = 4 ORDER BY time"
+    assert db.rows(text) == [(3.5, "oslo"), (4.5, "oslo")]
+
+
 def test_gaps_are_filled_between_both_bounds(db):
     db.write("sensors,city=oslo,id=1 temperature=8.5 1767236400000000000")
     columns = "time_bucket_gapfill('1 hour', time), count(*), locf(avg(temperature)), interpolate(avg(temperature))"

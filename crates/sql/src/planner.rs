@@ -21,6 +21,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::optimizer::{Analyzer, Optimizer};
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::{SQLOptions, SessionConfig};
 use datafusion::sql::planner::{ParserOptions, SqlToRel};
@@ -35,6 +36,8 @@ use crate::{arithmetic, gapfill, pushdown, rewrite};
 /// These rules put projections between an aggregate and its table, where they would hide what the shards can do.
 const SKIPPED_RULES: [&str; 3] =
     ["common_sub_expression_eliminate", "extract_leaf_expressions", "push_down_leaf_projections"];
+/// This rule moves a projection below a filter that has one of its own, and then takes the wrong columns.
+const SKIPPED_PHYSICAL_RULE: &str = "ProjectionPushdown";
 /// These rules run again after the pushdown, which may have removed a filter.
 const LATE_RULES: [&str; 2] = ["push_down_limit", "optimize_projections"];
 
@@ -60,12 +63,15 @@ impl<'a> Planner<'a> {
         let runtime = RuntimeEnvBuilder::new()
             .with_memory_pool(Arc::new(GreedyMemoryPool::new(SQL_POOL_BYTES_MAX)))
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled));
+        let mut physical_rules = PhysicalOptimizer::new().rules;
+        physical_rules.retain(|rule| rule.name() != SKIPPED_PHYSICAL_RULE);
         let mut state = SessionStateBuilder::new()
             .with_session_id(String::new())
             .with_config(config)
             .with_runtime_env(runtime.build_arc()?)
             .with_analyzer_rules(Vec::new())
             .with_optimizer_rules(Vec::new())
+            .with_physical_optimizer_rules(physical_rules)
             .with_aggregate_functions(functions.aggregates.values().cloned().collect())
             .build();
         state.mark_start_execution();

@@ -154,7 +154,7 @@ for (const lang of LANGUAGES) {
       .first()
       .waitFor();
     await button(page, "note").click();
-    await page.getByRole("row", { name: /ajar.*hall/ }).waitFor();
+    await page.getByRole("row", { name: /ajar.*hall|hall.*ajar/ }).waitFor();
   });
 
   test(`${lang}: a cut-off answer says so, and shows the rows that came`, async () => {
@@ -206,7 +206,7 @@ test("little data and broken links give a result or a clear message", async () =
     "db=edge&q=SELECT last(note) FROM door WHERE $timeFilter GROUP BY time(10m)&view=table": "null",
     "db=air&lang=promql&q=sensors_temperature[1d]": "150 rows",
     "db=missing&q=SELECT * FROM a": "missing",
-    "db=air&lang=sql&q=1": 'lang is "sql"',
+    "db=air&lang=cobol&q=1": 'lang is "cobol"',
     "db=air&from=yesterday": '"yesterday" is no time',
     "db=air&q=SELECT%20%E0%A4%A": "line 1, column 8",
   })) {
