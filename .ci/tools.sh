@@ -194,7 +194,7 @@ install_python() {
     local folder=$1
     shift
     python3 -m venv "$folder" &&
-        timeout 240 "$folder/bin/pip" install --quiet --disable-pip-version-check --no-input --no-compile \
+        timeout 480 "$folder/bin/pip" install --quiet --disable-pip-version-check --no-input --no-compile \
             "${@/#/--requirement=}"
 }
 
