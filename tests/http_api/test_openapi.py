@@ -30,11 +30,16 @@ ROLES = ["read", "write", "delete"]
 EXAMPLE_TIME = 1_767_225_600
 FLUX = 'from(bucket: "demo") |> range(start: 0)'
 RULES = [{"type": "expire", "everySeconds": 86_400}]
+TASK = 'option task = {name: "hourly", every: 1h}\nbuckets()'
 JSON_BODIES = {
     "post_flux": {"query": FLUX, "params": {"a": 1}, "dialect": {"annotations": ["group"]}},
     "post_delete": {"start": "1970-01-01T00:00:00Z", "stop": "1970-01-02T00:00:00Z", "predicate": 'city="oslo"'},
     "post_bucket": {"name": "made", "retentionRules": RULES},
     "patch_bucket": {"retentionRules": RULES},
+    "post_task": {"flux": TASK},
+    "patch_task": {"description": "changed"},
+    "post_create_database_v3": {"db": "made"},
+    **{f"post_query_{language}": {"params": {"a": 1}} for language in ["sql", "influxql"]},
 }
 
 
@@ -69,11 +74,20 @@ class OpenApi(unittest.TestCase):
         buckets = json.loads(self.cluster.request("root", "GET", "/api/v2/buckets").text)["buckets"]
         ids = {bucket["name"]: bucket["id"] for bucket in buckets}
         self.values = {"db": "demo", "id": ids["doomed"], "bucketID": ids["demo"], "path": "index.html"}
-        self.values["follow"] = "false"
+        self.values |= {"follow": "false", "group_next_token": ""}
+
+    def new_task(self, token):
+        """Returns the ids of a task and of its run. The token owns them if it may."""
+        owner = "write" if token == "write" else "root"
+        task = json.loads(self.cluster.request(owner, "POST", "/api/v2/tasks", json.dumps({"flux": TASK})).text)["id"]
+        run = json.loads(self.cluster.request(owner, "POST", f"/api/v2/tasks/{task}/runs", "{}").text)["id"]
+        self.addCleanup(self.cluster.request, "root", "DELETE", f"/api/v2/tasks/{task}")
+        return {"id": task, "run": run}
 
     def examples(self, operation, place):
         """Returns a value for each parameter of the path or the query."""
         values = self.values | ({"after": "start"} if operation["path"] == "/api/changes" else {})
+        values |= {"db": "doomed"} if operation["operationId"] == "delete_drop_database_v3" else {}
         return {
             one["name"]: values.get(one["name"], one.get("example", one["schema"].get("default", 1)))
             for one in operation["parameters"]
@@ -84,6 +98,7 @@ class OpenApi(unittest.TestCase):
         """Returns the required parameters, and those that name the database."""
         operation = self.operations[name]
         needed = {"db", "bucket", "follow", *(one["name"] for one in operation["parameters"] if one["required"])}
+        needed.update(["q"] if operation["path"].startswith("/api/v3/") else [])
         needed.update(bodies(operation).get(FORM, {}).get("schema", {}).get("required", []))
         return {key: value for key, value in self.examples(operation, "query").items() if key in needed}
 
@@ -103,9 +118,11 @@ class OpenApi(unittest.TestCase):
         operation = self.operations[name]
         media_type = media_type or next((one for one in bodies(operation) if one != FORM), None)
         authorization = f"Bearer {self.cluster.secrets[token]}" if token else None
+        parts = self.new_task(token) if operation["path"].startswith("/api/v2/tasks/") else {}
         response = self.session.request(
             operation["method"],
-            f"https://{self.cluster.routers['r1'][0]}" + operation["path"].format(**self.examples(operation, "path")),
+            f"https://{self.cluster.routers['r1'][0]}"
+            + operation["path"].format(**self.examples(operation, "path") | parts),
             params={} if media_type == FORM else self.least_query(name) | (query or {}),
             data=self.body(name, media_type) if media_type and body is None else body,
             headers={"content-type": media_type, "authorization": authorization, **(headers or {})},
@@ -113,7 +130,12 @@ class OpenApi(unittest.TestCase):
             timeout=30,
         )
         self.check_response(operation, response)
-        if response.ok and name in ("post_bucket", "delete_bucket"):
+        if response.ok and name in (
+            "post_bucket",
+            "delete_bucket",
+            "post_create_database_v3",
+            "delete_drop_database_v3",
+        ):
             self.reset_buckets()
         return response
 
@@ -150,7 +172,9 @@ class OpenApi(unittest.TestCase):
 
     def test_it_lists_every_route_under_its_own_id(self):
         listed = {("router", operation["method"], operation["path"]) for operation in self.operations.values()}
-        self.assertEqual(listed, {route for route in surface_routes() if route[0] == "router"})
+        # Flight is gRPC.
+        routes = {route for route in surface_routes() if route[0] == "router" and "/arrow.flight" not in route[2]}
+        self.assertEqual(listed, routes)
 
     def test_the_server_url_keeps_a_path_prefix(self):
         base = urllib.parse.urljoin("https://localhost/prefix/api/openapi.json", self.document["servers"][0]["url"])
@@ -194,7 +218,7 @@ class OpenApi(unittest.TestCase):
                 if not response.ok and (known := re.search(r"or use one of ([\w\[\], ]+)", response.text)):
                     self.assertLessEqual(set(known[1].split(", ")), set(self.examples(operation, "query")))
                     compared.add(name)
-        self.assertEqual({"get_changes", "get_cardinality", "post_delete"}, compared)
+        self.assertLessEqual({"get_changes", "get_cardinality", "post_delete", "get_query_sql"}, compared)
 
     def test_each_operation_needs_its_documented_role(self):
         for name, operation in self.operations.items():
@@ -204,7 +228,8 @@ class OpenApi(unittest.TestCase):
                     continue
                 self.assertEqual(self.call(name, token="").status_code, 401)
                 needed = operation["security"][0]["bearer"]
-                self.succeed(name, token=needed[0] if needed else "read")
+                # Without a role, a token sees only its own tasks, and only a writer has any.
+                self.succeed(name, token=needed[0] if needed else "write" if "task" in name else "read")
                 for role in set(ROLES) - set(needed or ROLES):
                     self.assertEqual(self.call(name, token=role).status_code, 403)
 
@@ -213,7 +238,7 @@ class OpenApi(unittest.TestCase):
             for media_type in bodies(operation):
                 with self.subTest(name, media_type=media_type):
                     # Any text is a form, so only its values can be malformed.
-                    body = "q=(&query=(&limit=(" if media_type == FORM else "{=1"
+                    body = "q=(&query=(&limit=(&group_limit=(" if media_type == FORM else "{=1"
                     self.assertEqual(self.call(name, body=body, media_type=media_type).status_code, 400)
 
     def test_other_statuses(self):

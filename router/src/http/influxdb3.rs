@@ -49,10 +49,11 @@ pub(super) struct QueryRequest {
     #[param(example = "SELECT * FROM sensors LIMIT 5")]
     q: Option<String>,
     /// A JSON object with the values of placeholders such as `$name`.
-    #[param(value_type = Option<String>)]
+    #[param(value_type = Option<String>, example = r#"{"city": "oslo"}"#)]
     #[schema(value_type = Option<Object>)]
     params: Option<BTreeMap<String, serde_json::Value>>,
     /// `json`, `jsonl`, `csv`, `pretty` or `parquet`. Without it, `Accept` chooses, and JSON is the default.
+    #[param(example = "json")]
     format: Option<String>,
     /// Refuses a statement that would change something.
     read_only: Option<bool>,
@@ -98,8 +99,14 @@ pub(super) async fn influxql(State(router): Shared, Extension(caller): Peer, req
 /// Lists the databases, as InfluxDB 3 does.
 #[utoipa::path(
     get, path = "/api/v3/configure/database", operation_id = "list_databases_v3", tag = "Databases",
-    params(("format" = Option<String>, Query, description = "As for a query.")),
-    responses((status = 200, description = "The names, as `iox::database`.", body = Vec<Object>), ErrorsV3),
+    params(
+        ("format" = Option<String>, Query, description = "As for a query.", example = "json"),
+        ("show_deleted" = Option<bool>, Query, description = "Changes nothing, since a drop leaves no trace."),
+    ),
+    responses((status = 200, description = "The names, as `iox::database`.", content(
+        (Vec<Object> = "application/json"), (String = "application/jsonl"), (String = "text/csv"),
+        (String = "text/plain"), ("application/vnd.apache.parquet"),
+    )), ErrorsV3),
 )]
 pub(super) async fn databases(
     State(router): Shared,
@@ -145,7 +152,10 @@ pub(super) async fn create_database(State(router): Shared, Extension(caller): Pe
 /// Drops a database at once, with all its data.
 #[utoipa::path(
     delete, path = "/api/v3/configure/database", operation_id = "drop_database_v3", tag = "Databases",
-    params(("db" = String, Query, description = "The database.")),
+    params(
+        ("db" = String, Query, description = "The database."),
+        ("hard_delete_at" = Option<String>, Query, description = "Only `now` or `default`.", example = "now"),
+    ),
     responses((status = 200, description = "It is dropped."), ErrorsV3),
 )]
 pub(super) async fn drop_database(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {

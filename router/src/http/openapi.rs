@@ -94,9 +94,10 @@ pub(super) fn alias<S>(
 }
 
 fn complete_path(rules: &Rules, path: &str, item: &mut PathItem) {
-    // A handler that serves both methods reads its parameters from the URL and from a form.
+    // A handler that serves both methods reads its parameters from the URL and from a form, unless it names a body.
     if item.get == item.post
-        && let Some(post) = &mut item.post
+        && let (Some(get), Some(post)) = (&mut item.get, &mut item.post)
+        && get.request_body.take().is_none()
     {
         add_form(post);
     }

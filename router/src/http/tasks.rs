@@ -129,9 +129,10 @@ fn read_body<T>(
     get, path = "/api/v2/tasks", operation_id = "tasks", tag = "Tasks",
     params(
         ("name" = Option<String>, Query, description = "Lists only the tasks of this name."),
-        ("after" = Option<String>, Query, description = "Lists only the tasks that follow this id."),
+        ("after" = Option<String>, Query, description = "Lists only the tasks that follow this id.",
+            example = "0000000000000001"),
         ("limit" = Option<usize>, Query, description = "Most tasks in the answer; by default 100."),
-        ("status" = Option<String>, Query, description = "`active` or `inactive`."),
+        ("status" = Option<String>, Query, description = "`active` or `inactive`.", example = "active"),
         ("user" = Option<String>, Query, description = "Lists only the tasks with this `ownerID`."),
         ("type" = Option<String>, Query, description = "`basic` leaves out the scripts."),
     ),

@@ -89,7 +89,8 @@ pub(super) async fn v1(State(router): Shared, Extension(caller): Peer, request: 
     params(
         ("db" = String, Query, description = "The database.", example = "demo"),
         ("precision" = Option<String>, Query,
-            description = "`nanosecond`, `microsecond`, `millisecond`, `second`, or the default `auto`."),
+            description = "`nanosecond`, `microsecond`, `millisecond`, `second`, or the default `auto`.",
+            example = "auto"),
         IdempotencyHeader, GzipHeader, TraceHeader,
     ),
     request_body(content = String, example = "sensors,city=oslo temperature=3.5"),

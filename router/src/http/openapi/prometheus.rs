@@ -253,7 +253,7 @@ struct MetricDescription {
 #[into_params(parameter_in = Query)]
 pub(in crate::http) struct RuleSelection {
     /// `alert` or `record`.
-    #[param(rename = "type")]
+    #[param(rename = "type", example = "alert")]
     kind: Option<String>,
     /// Names of rules.
     #[param(rename = "rule_name[]")]
@@ -265,7 +265,7 @@ pub(in crate::http) struct RuleSelection {
     #[param(rename = "file[]")]
     files: Option<Vec<String>>,
     /// Selectors, of which one must match the labels of a rule.
-    #[param(rename = "match[]")]
+    #[param(rename = "match[]", example = json!([r#"{severity="page"}"#]))]
     selectors: Option<Vec<String>>,
     /// Leaves out the alerts of the rules.
     exclude_alerts: Option<bool>,

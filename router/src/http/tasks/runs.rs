@@ -56,10 +56,13 @@ async fn find_run(
     get, path = "/api/v2/tasks/{id}/runs", operation_id = "task_runs", tag = "Tasks",
     params(
         ("id" = String, Path, description = "The id of the task."),
-        ("after" = Option<String>, Query, description = "Lists only the runs that follow this id in the list."),
+        ("after" = Option<String>, Query, description = "Lists only the runs that follow this id in the list.",
+            example = "0000000000000001"),
         ("limit" = Option<usize>, Query, description = "Most runs in the answer."),
-        ("afterTime" = Option<String>, Query, description = "Lists only the runs for later times."),
-        ("beforeTime" = Option<String>, Query, description = "Lists only the runs for earlier times."),
+        ("afterTime" = Option<String>, Query, description = "Lists only the runs for later times.",
+            example = "2026-01-01T00:00:00Z"),
+        ("beforeTime" = Option<String>, Query, description = "Lists only the runs for earlier times.",
+            example = "2026-01-02T00:00:00Z"),
     ),
     responses((status = 200, description = "The runs, newest first.", body = RunPage), ErrorsV2),
 )]
