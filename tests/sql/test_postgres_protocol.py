@@ -127,17 +127,33 @@ def running(db):
     return [row[0] for row in db.rows("SHOW QUERIES") if row[1] == ENDLESS]
 
 
+def read_proc(path):
+    """Threads and processes may end at any time."""
+    try:
+        return Path("/proc", path).read_text()
+    except OSError:
+        return ""
+
+
 def workers(cluster):
     threads = Path(f"/proc/{cluster.processes['router'].pid}/task").iterdir()
-    return [int(pid) for thread in threads for pid in (thread / "children").read_text().split()]
+    return [int(pid) for thread in threads for pid in read_proc(thread / "children").split()]
+
+
+def cpu_ticks(pid):
+    fields = read_proc(f"{pid}/stat").rpartition(")")[2].split()
+    return int(fields[11]) if fields else 0
 
 
 def test_a_statement_is_cancelled_killed_or_timed_out_alone(db):
     def kill_worker():
-        busy = lambda pid: Path(f"/proc/{pid}/stat").read_text().rsplit(")")[1].split()[0] == "R"  # noqa: E731
-        wait_until(lambda: any(map(busy, workers(db.cluster))), "a worker computes")
-        for pid in filter(busy, workers(db.cluster)):
-            os.kill(pid, signal.SIGKILL)
+        before = {pid: cpu_ticks(pid) for pid in workers(db.cluster)}
+        # An idle worker may still be ending its last statement.
+        [pid] = wait_until(
+            lambda: [pid for pid in workers(db.cluster) if cpu_ticks(pid) > before.get(pid, 0) + 20],
+            "a worker computes",
+        )
+        os.kill(pid, signal.SIGKILL)
 
     with Database(db.cluster, db.name) as other:
         ways = [
@@ -153,18 +169,18 @@ def test_a_statement_is_cancelled_killed_or_timed_out_alone(db):
             stop()
             thread.join()
             assert errors[0][:5] == state
+            wait_until(lambda: not running(db), "the statement has ended")
         other.connection.execute("SET statement_timeout = 300")
         assert "timeout" in other.error(ENDLESS)
-    assert not running(db)
+    wait_until(lambda: not running(db), "the statement has ended")
 
 
 def test_a_worker_has_no_environment_and_can_open_nothing(db):
     db.value("SELECT 1")
-    folder = Path(f"/proc/{workers(db.cluster)[0]}")
-    assert (folder / "environ").read_bytes() == b""
-    assert [line.split()[3:5] for line in (folder / "limits").read_text().splitlines() if "open files" in line] == [
-        ["0", "0"]
-    ]
+    # Workers of earlier tests may still be dying.
+    limits = {pid: re.findall(r"open files +(\d+) +(\d+)", read_proc(f"{pid}/limits")) for pid in workers(db.cluster)}
+    assert {limit for found in limits.values() for limit in found} == {("0", "0")}
+    assert {read_proc(f"{pid}/environ") for pid in limits} == {""}
 
 
 @pytest.mark.slow
