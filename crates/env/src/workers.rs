@@ -14,9 +14,9 @@ pub trait Workers: Send + Sync + Debug + 'static {
 /// A running worker. Dropping it kills it.
 #[derive(Debug)]
 pub struct Worker {
-    /// Its standard input and output.
+    /// The connection to the worker's standard input and output.
     pub io: Box<dyn Io>,
-    /// Its process.
+    /// The child process.
     pub process: Box<dyn WorkerProcess>,
 }
 

@@ -233,7 +233,7 @@ pub struct SchemaEntry {
 /// A measurement, a metric, or both of one name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TableEntry {
-    /// Its name.
+    /// The name of the measurement or metric.
     pub name: String,
     /// Names of the tags, in order.
     pub tags: Vec<String>,
@@ -291,7 +291,7 @@ pub struct Description {
 /// A column of an answer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AnswerColumn {
-    /// Its name.
+    /// The name of the column.
     pub name: String,
     /// Id of its type in PostgreSQL.
     pub type_id: u32,

@@ -55,9 +55,9 @@ pub enum ClientMessage {
     Query(String),
     /// Prepares a statement.
     Parse {
-        /// Its name.
+        /// The name of the prepared statement.
         name: String,
-        /// Its text.
+        /// The statement in SQL.
         text: String,
         /// Ids of the types of its first parameters; 0 leaves one open.
         types: Vec<u32>,

@@ -14,13 +14,13 @@ pub(crate) struct PostgresType {
 pub(crate) struct ElementType {
     pub(crate) id: u32,
     pub(crate) array_id: u32,
-    /// Its name in `pg_type`.
+    /// The name in `pg_type`, such as `int8`.
     pub(crate) name: &'static str,
-    /// Its name in the standard.
+    /// The name in standard SQL, such as `bigint`.
     display_name: &'static str,
     /// Size of a value; -1 if that varies.
     pub(crate) bytes: i16,
-    /// Its `typcategory`.
+    /// The `typcategory` in `pg_type`.
     pub(crate) category: &'static str,
 }
 

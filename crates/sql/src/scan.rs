@@ -46,7 +46,7 @@ pub(crate) enum ScanColumn {
 /// A scan that is being read. Dropping it cancels the rest.
 pub(crate) struct ScanBatches {
     scan: ShardScan,
-    /// Its number in the request, once it has begun.
+    /// The number of the scan in the request, once it has begun.
     number: Option<usize>,
     is_done: bool,
     lacks_row: bool,

@@ -23,7 +23,7 @@ use crate::scan::{ScanColumn, ShardScan, build};
 #[derive(Debug)]
 pub(crate) struct StoredTable {
     pub(crate) link: RouterLink,
-    /// Its retention policy, as `database/policy`.
+    /// The retention policy of the table, as `database/policy`.
     pub(crate) database: String,
     pub(crate) entry: TableEntry,
     pub(crate) schema: SchemaRef,

@@ -64,7 +64,7 @@ pub(super) struct QueryRequest {
 #[serde(deny_unknown_fields)]
 #[schema(as = DatabaseV3)]
 pub(super) struct DatabaseRequest {
-    /// Its name.
+    /// The name of the database.
     db: String,
     /// Time for which points are kept, such as `30d`. Without it, they are kept forever.
     retention_period: Option<String>,

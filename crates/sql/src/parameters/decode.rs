@@ -17,7 +17,7 @@ use crate::rewrite::{array_items, template, text};
 /// The value of a parameter.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Constant {
-    /// Its text or NULL, and the name of its type in `pg_type`. Text takes the type that its place asks for.
+    /// A value as text or NULL, and the name of its type in `pg_type`. A string gets its type from the context.
     One(Option<String>, &'static str),
     List(Vec<Self>),
 }

@@ -40,7 +40,7 @@ pub(crate) struct SqlWorkers {
 struct CountedWorker {
     worker: Worker,
     running: Gauge,
-    /// Its memory when it was last given back.
+    /// The worker's memory when it was last given back.
     idle_bytes: u64,
 }
 
