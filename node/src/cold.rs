@@ -8,7 +8,9 @@ pub(crate) mod fetch; // bytes for reads
 mod jobs; // one move or merge, from its first entry to its commit
 mod leader; // the state that the work on one shard shares
 pub(crate) mod markers; // checks that nodes see the same store
+pub(crate) mod peers; // the stores of other nodes
 mod schedule; // chooses the jobs that are due
+pub(crate) mod search; // cold rows that a delete must know of
 mod settings;
 pub(crate) mod status;
 pub(crate) mod store; // requests, their time limits and their keys
@@ -107,6 +109,13 @@ impl ColdTier {
             };
             Failure::new(Code::ColdStore, format!("{} has no {text}", self.node))
         })
+    }
+
+    /// True if a shard may have objects in a store that this node was not given, or has failed to reach ever since its
+    /// start. An outage does not count, since other nodes would fare no better.
+    pub(crate) fn lacks_store_of(&self, catalogue: &Catalogue, shard: ShardId) -> bool {
+        let name = catalogue.cold_store_of(shard);
+        name.is_some_and(|name| self.stores.get(name).is_none_or(|store| store.has_always_failed()))
     }
 
     /// Returns the store of a shard, and the number of its marker.

@@ -94,6 +94,7 @@ class OnS3(ColdCase):
         cluster.expect("cold sync --timeout 3s", "QuotaExceeded", code=6)
         self.assert_twins(cluster)
         cluster.expect("cold status", "QuotaExceeded")
+        cluster.expect("db alter twin --cold-after 30d --timeout 3s", "QuotaExceeded", code=6)
         self.respond = lambda request: request.forward()
         cluster.expect("cold sync")
         self.assertEqual(cluster.tier()["local_bytes"], 0)

@@ -8,6 +8,12 @@ import pytest
 from cold.twins import ColdCase
 from harness.backups import START, weather
 from harness.processes import wait_until
+from harness.prometheus_api import PrometheusApi, succeeded
+from harness.prometheus_wire import series
+
+
+def shard_leaders(cluster):
+    return {group["leader"] for group in cluster.status()["groups"] if group["id"] != "g0"}
 
 
 class MainPath(ColdCase):
@@ -40,6 +46,7 @@ class MainPath(ColdCase):
         cluster.expect(count, lost.name, "meridian cold verify", code=6)
         cluster.expect("cold verify", lost.name, code=1)
         cluster.expect("cold status", "warning", lost.name)
+        self.assertIn("meridian cold verify", cluster.run_for(60, f"backup create {self.store} --timeout 3s").stderr)
         cluster.expect("cold forget", "--accept-data-loss", code=2)
         cluster.expect("cold forget --accept-data-loss", lost.name, "2023-11-14")
         cluster.expect(count)
@@ -111,15 +118,66 @@ class Operating(ColdCase):
     def test_nodes_must_share_the_store(self):
         plain = self.cluster()
         plain.expect("db create plant --cold-after 30d", "--cold-store", code=3)
+        plain.expect("db create plant --cold-after 30d --dry-run", "--cold-store", code=3)
         self.assertEqual(plain.databases(), [])
         cluster = self.tiered(nodes=3)
         cluster.expect("db create plant")
+        cluster.expect("db alter plant --cold-after 30d --dry-run")
+        self.assertEqual(list(self.cold.iterdir()), [])
         other = self.folder / "other"
         other.mkdir()
         cluster.node_flags = [f"--cold-store={other}"]
         cluster.restart("n2")
         cluster.expect("db alter plant --cold-after 30d --timeout 5s", "all nodes name the same one", code=6)
         self.assertEqual(list(self.folder.glob("*/*/marker-*")), [])
+
+    def test_a_node_without_the_store_leads_no_shard(self):
+        cluster = self.tiered(nodes=3)
+        cluster.fill_twins()
+        cluster.expect("cold sync")
+        for flags in [], [f"--cold-store={self.folder}"]:
+            cluster.node_flags = flags
+            cluster.restart("n2")
+            cluster.wait_healthy()
+            # The node may hand it back before the command has seen it lead.
+            cluster.run_for(30, "shard transfer-leader s1 --to n2 --timeout 5s")
+            wait_until(lambda: "n2" not in shard_leaders(cluster), "n2 has handed its shards over")
+            self.assert_twins(cluster)
+
+    def test_a_cache_that_cannot_be_opened_is_named(self):
+        (self.folder / "file").touch()
+        cluster = self.tiered(f"--cold-cache-dir={self.folder}/file")
+        cluster.fill_twins()
+        cluster.expect("cold sync --timeout 3s", "its local copy", "Not a directory", code=6)
+        cluster.expect("cold status", "--cold-cache-dir")
+        self.assert_twins(cluster)
+
+    def test_a_delete_inside_a_thinned_interval_uncovers_no_sample(self):
+        cluster = self.tiered("--cold-cache-bytes=0")
+        cluster.fill_twins()
+        router = PrometheusApi(f"http://{next(iter(cluster.routers.values()))[0]}")
+        plant, twin = router.database("plant"), router.database("twin")
+        hour = START // 3600 * 3600
+        # The first sample of each job is before or after the end of the delete.
+        minutes = {str(job): range(5 * job, 120) for job in range(8)}
+        batch = [series("up", [((hour + 60 * at) * 1000, at) for at in ats], job=job) for job, ats in minutes.items()]
+        for api in plant, twin:
+            succeeded(api.write(batch))
+        cluster.expect("cold sync")
+        for database in "plant", "twin":
+            cluster.expect(f"db alter {database} --thin 1d:1h --yes")
+
+        def samples(api):
+            return api.result('up{job!=""}[3h]', time=hour + 7200)
+
+        wait_until(lambda: all(len(one["values"]) == 2 for one in samples(plant) + samples(twin)), "both are thinned")
+        for database in "plant", "twin":
+            cluster.execute(f"DELETE FROM up WHERE time < {hour + 17 * 60}s", database)
+        self.assertEqual([len(one["values"]) for one in samples(plant)], [1] * 4 + [2] * 4)
+        self.assertEqual(samples(plant), samples(twin))
+        cluster.crash_and_restart()
+        cluster.expect("cold sync")
+        self.assertEqual(samples(plant), samples(twin))
 
     def test_a_placement_chooses_its_store_and_keeps_it(self):
         other = self.folder / "other"

@@ -35,9 +35,9 @@ pub async fn set_cold_after(session: &AdminSession, database: &str, after: Durat
     Ok(())
 }
 
-/// Fails unless all nodes of a placement see its store.
-pub async fn prepare_cold_store(session: &AdminSession, placement: &str) -> Result<(), Failure> {
-    let request = v1::PrepareStoreRequest { placement: placement.to_owned(), ..Default::default() };
+/// Fails unless all nodes of a placement see its store. A dry run writes nothing, and so checks only reading.
+pub async fn prepare_cold_store(session: &AdminSession, placement: &str, dry_run: bool) -> Result<(), Failure> {
+    let request = v1::PrepareStoreRequest { placement: placement.to_owned(), dry_run, ..Default::default() };
     session.call(ColdRouter::prepare_store, request).await.map(drop)
 }
 

@@ -155,7 +155,7 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
     let cold_after = args.cold_after.filter(|after| after.nanos() > 0);
     let is_new = cold_after.is_some() && policies(server).await?.0.iter().all(|database| database.name != args.name);
     if is_new {
-        meridian_backup::prepare_cold_store(&server.session().await?, &args.placement).await?;
+        meridian_backup::prepare_cold_store(&server.session().await?, &args.placement, false).await?;
     }
     let request = v1::CreateDatabaseRequest {
         name: args.name.clone(),
@@ -262,6 +262,9 @@ async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
         let failure = Failure::new(Code::NoGroup, format!("there is no placement {placement:?} for databases"));
         return Err(CliError::with_help(failure, "see `meridian placement list`"));
     }
+    if !exists && args.cold_after.is_some_and(|after| after.nanos() > 0) {
+        meridian_backup::prepare_cold_store(&server.session().await?, placement, true).await?;
+    }
     databases.iter().filter(|database| database.name == *name).for_each(|found| warn_of_other_settings(args, found));
     warn_of_earlier_roles(name, server).await;
     output::say(&match exists {
@@ -275,7 +278,12 @@ async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
 async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
     let (databases, policies) = policies(server).await?;
     let stored = policies.find(&args.name).map_err(not_listed)?;
-    let kept = databases.iter().find(|database| database.name == stored).map_or(0, |database| database.retention);
+    let found = databases.iter().find(|database| database.name == stored);
+    let moves_rows = args.cold_after.is_some_and(|after| after.nanos() > 0);
+    if let Some(database) = found.filter(|_| moves_rows && args.confirmation.dry_run) {
+        meridian_backup::prepare_cold_store(&server.session().await?, &database.placement, true).await?;
+    }
+    let kept = found.map_or(0, |database| database.retention);
     let losses = expiring(&args, stored, kept, server).await.into_iter().chain(args.metrics.loss(&args.name));
     let goes_on = match losses.reduce(|first, second| format!("{first}\n{second}")) {
         Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,

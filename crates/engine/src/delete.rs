@@ -11,6 +11,7 @@ use crate::Engine;
 use crate::block::BlockMeta;
 use crate::error::StoreError;
 use crate::size::Size;
+use crate::tier::search::ColdFindings;
 use crate::tombstone::Tombstone;
 
 impl Engine {
@@ -18,9 +19,20 @@ impl Engine {
     /// Rows in the memtable are removed at once. Rows in files or in the frozen memtable are hidden by a tombstone
     /// until a compaction removes them.
     pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
+        self.delete_after_search(index, database, selection, None);
+    }
+
+    /// Does the same with the findings of a search, unless the delete [needs](Engine::needs_cold_search) newer ones.
+    pub fn delete_after_search(
+        &mut self,
+        index: u64,
+        database: DatabaseId,
+        selection: Selection,
+        found: Option<&ColdFindings>,
+    ) {
         let series = self.covered_series(database, &selection);
         let Some(series) = self.note_fault(series) else { return };
-        let uncovered = self.uncovered_by(database, selection.range, &series);
+        let uncovered = self.uncovered_by(database, selection.range, &series, found);
         let Some(uncovered) = self.note_fault(uncovered) else { return };
         for (selection, series) in [(selection, series)].into_iter().chain(uncovered) {
             self.delete_series(index, database, selection, series);

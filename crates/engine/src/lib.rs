@@ -107,6 +107,7 @@ pub use tier::job::{ColdJob, ColdJobError, JobStep, ObjectTarget};
 pub use tier::lease::TierLease;
 pub use tier::object::{ColdObject, ObjectId, ObjectRecord};
 pub use tier::plan::JobLimits;
+pub use tier::search::{ColdFindings, ColdSearch};
 pub use tier::status::{DatabaseBytes, Garbage, TierStatus};
 pub use write::{Accepted, WriteRefused, Written};
 

@@ -115,6 +115,11 @@ impl Sources {
         self.blocks.iter().map(|stored| stored.record.meta.rows).sum::<u64>() + frozen + cold
     }
 
+    /// Leaves only the local rows.
+    pub(crate) fn drop_objects(&mut self) {
+        self.objects = None;
+    }
+
     /// Returns the number of blocks and objects.
     pub(crate) fn blocks(&self) -> usize {
         self.blocks.len() + self.objects.as_ref().map_or(0, |objects| objects.records.len())

@@ -16,6 +16,7 @@ use crate::merge::VisibleChunk;
 use crate::read::parts::timestamp;
 use crate::rechunk::SealedPart;
 use crate::sealed_chunk::SealedChunk;
+use crate::tier::search::ColdFindings;
 
 /// The thinning of one database at one moment.
 #[derive(Clone, Debug)]
@@ -40,19 +41,15 @@ impl Engine {
         RowThinner::new(&db.thinning, db.cutoff)
     }
 
-    /// Returns the thinned interval in which a delete ends, if only the cold store could tell whether the rest of that
-    /// interval must go too. Such a delete must be refused. May leave a [fault](Engine::fault).
-    pub fn cold_interval_cut_by(&mut self, database: DatabaseId, selection: &Selection) -> Option<TimeRange> {
-        let end = selection.range.end();
-        let interval = self.thinner(database)?.thinning.interval_around(end.nanos());
-        let before = self.visible_range(database, TimeRange::new(timestamp(interval.start), end).ok()?)?;
-        let objects = self.objects_in(database, before)?;
-        let series = self.covered_series(database, selection).and_then(|all| Ok(all & self.thinned_series(database)?));
-        let is_cut = !objects.possibly_with_rows(&self.note_fault(series)?, before).is_empty();
-        TimeRange::new(timestamp(interval.start), timestamp(interval.end)).ok().filter(|_| is_cut)
+    /// Returns the part of a thinned interval that lies before the end of a delete. `None` if the delete ends at the
+    /// border of an interval, or in one that has expired.
+    pub(crate) fn deleted_start_of_interval(&self, database: DatabaseId, deleted: TimeRange) -> Option<TimeRange> {
+        let thinner = self.thinner(database)?;
+        let start = thinner.thinning.interval_around(deleted.end().nanos()).start;
+        TimeRange::new(timestamp(start), deleted.end()).ok().filter(|_| start >= thinner.first_start)
     }
 
-    fn thinned_series(&self, database: DatabaseId) -> Result<RoaringBitmap, StoreError> {
+    pub(crate) fn thinned_series(&self, database: DatabaseId) -> Result<RoaringBitmap, StoreError> {
         let no_deltas = Matcher::new(TEMPORALITY_TAG, MatchOp::NotEq, DELTA).expect("it has no pattern");
         self.select(database, Some(MEASUREMENT), &[no_deltas])
     }
@@ -64,6 +61,7 @@ impl Engine {
         database: DatabaseId,
         deleted: TimeRange,
         series: &RoaringBitmap,
+        found: Option<&ColdFindings>,
     ) -> Result<Option<(Selection, RoaringBitmap)>, StoreError> {
         let Some(thinner) = self.thinner(database).filter(|_| !Mutant::UncoverThinned.is_planted()) else {
             return Ok(None);
@@ -75,8 +73,11 @@ impl Engine {
         };
         let mut series = series & self.thinned_series(database)?;
         if interval.start >= thinner.first_start {
-            let empty = self.search_empty_in(series.clone(), [(database, before)].into_iter()).run()?;
-            series -= RoaringBitmap::from_iter(empty.into_iter().map(|number| number.0));
+            let mut search = self.search_empty_in(series.clone(), [(database, before)].into_iter());
+            if let Some(found) = found {
+                search.take_for_objects(&found.series);
+            }
+            series -= RoaringBitmap::from_iter(search.run()?.into_iter().map(|number| number.0));
         }
         Ok(Some((Selection::builder(rest).build().expect("it has no names that could be too long"), series)))
     }

@@ -4,6 +4,7 @@
 //! - An `object` is a block, and its record says all that is needed to read it.
 //! - `plan` chooses the next job, `commands` applies its log entries, and `job` writes its objects.
 //! - `view` has the objects of one read. `reader` finds their chunks, in the `bytes` that the caller has fetched.
+//! - `search` tells a delete of thinned metrics which series have cold rows.
 //! - A `lease` keeps the objects of an older state in the store.
 //! - `file` stores the replicated state, and `status` reports it.
 //!
@@ -18,6 +19,7 @@ pub(crate) mod lease;
 pub(crate) mod object;
 pub(crate) mod plan;
 pub(crate) mod reader;
+pub(crate) mod search;
 pub(crate) mod status;
 pub(crate) mod view;
 

@@ -49,6 +49,7 @@ impl Shard {
         header: &Header,
         selection: &Bytes,
         newest_border: Option<Timestamp>,
+        findings: Option<&Bytes>,
     ) -> Result<Reply, Halt> {
         let database = header.database;
         self.apply_once(header, selection, |shard| {
@@ -60,10 +61,9 @@ impl Shard {
                 Ok(decoded) => decoded,
                 Err(error) => return Ok(refused(Code::BadRequest, error.to_string())),
             };
-            if let Some(refusal) = shard.refusal_of_cold_delete(database, &decoded) {
+            if let Err(refusal) = shard.delete_after_search(database, decoded, findings) {
                 return Ok(refusal);
             }
-            shard.engine.delete(shard.index.0, database, decoded);
             shard.record_delete(database, selection);
             Ok(Reply::Deleted { witness: shard.witness(), newest_border })
         })
@@ -174,6 +174,7 @@ fn is_final(reply: &Reply, payload: &Bytes) -> bool {
         Some(Code::SendKeys) => Frame::has_shared_tables(payload),
         // The id comes again: with the same frame if the seal moves, and otherwise with the rows before the border.
         Some(Code::Sealed) => Mutant::RecordSealed.is_planted(),
+        Some(crate::NEEDS_COLD_SEARCH) => false,
         _ => true,
     }
 }

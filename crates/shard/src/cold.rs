@@ -1,11 +1,14 @@
 //! Applies the entries of the cold tier, and holds the rows of the open job until a background task takes them.
 
 use bytes::Bytes;
-use meridian_engine::{ColdCommand, ColdJob, TierLease};
+use meridian_engine::{ColdCommand, ColdFindings, ColdJob, TierLease};
 use meridian_query::Selection;
 use meridian_types::{ClusterVersion, Code, DatabaseId, LogIndex};
 
 use crate::{Reply, Shard, refused};
+
+/// Refuses a delete that must be proposed again with the findings of a search. The request's id stays free.
+pub const NEEDS_COLD_SEARCH: Code = Code::NotReady;
 
 /// This replica's part in the newest job that it has begun since its files were opened.
 #[derive(Default, Debug)]
@@ -63,14 +66,18 @@ impl Shard {
         Reply::Marked { index: self.index }
     }
 
-    /// Refuses a delete whose effect depends on rows in the cold store, because applying an entry never reads these.
-    pub(super) fn refusal_of_cold_delete(&mut self, database: DatabaseId, selection: &Selection) -> Option<Reply> {
-        let interval = self.engine.cold_interval_cut_by(database, selection)?;
-        let text = format!(
-            "the delete ends inside a thinned interval of metrics in the cold store: let it end just before {} or {}",
-            interval.start(),
-            interval.end()
-        );
-        Some(refused(Code::BadRequest, text))
+    /// Deletes rows, or refuses if that depends on cold rows of which the entry has no current findings.
+    pub(super) fn delete_after_search(
+        &mut self,
+        database: DatabaseId,
+        selection: Selection,
+        findings: Option<&Bytes>,
+    ) -> Result<(), Reply> {
+        let found = findings.and_then(|bytes| ColdFindings::decode(bytes));
+        if self.engine.needs_cold_search(database, &selection, found.as_ref()) {
+            return Err(refused(NEEDS_COLD_SEARCH, "the delete depends on cold rows, which have just changed".into()));
+        }
+        self.engine.delete_after_search(self.index.0, database, selection, found.as_ref());
+        Ok(())
     }
 }

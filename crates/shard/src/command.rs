@@ -29,6 +29,7 @@ const KIND_TAKE_BACK_CUTOFF: u8 = KIND_MACHINE_MIN + 13;
 const KIND_TAKE_BACK_REQUEST_FLOOR: u8 = KIND_MACHINE_MIN + 14;
 const KIND_THIN: u8 = KIND_MACHINE_MIN + 15;
 const KIND_COLD: u8 = KIND_MACHINE_MIN + 16;
+const KIND_DELETE_AFTER_SEARCH: u8 = KIND_MACHINE_MIN + 17;
 
 /// A replicated change of a shard. The entry's header names the database and the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,6 +67,8 @@ pub enum ShardCommand {
     Thin(Thinning),
     /// Changes the cold tier, by an encoded [`meridian_engine::ColdCommand`].
     Cold(Bytes),
+    /// The same request as a `Delete`, with encoded [`meridian_engine::ColdFindings`].
+    DeleteAfterSearch { selection: Bytes, newest_border: Option<Timestamp>, findings: Bytes },
 }
 
 /// Reason why an entry is no command.
@@ -104,6 +107,9 @@ impl ShardCommand {
             Self::TakeBackCutoff(time) => (KIND_TAKE_BACK_CUTOFF, encode_time(time)),
             Self::TakeBackRequestFloor(time) => (KIND_TAKE_BACK_REQUEST_FLOOR, encode_time(time)),
             Self::Cold(command) => (KIND_COLD, command),
+            Self::DeleteAfterSearch { selection, newest_border, findings } => {
+                encode_delete_after_search(&selection, newest_border, &findings)
+            }
             Self::Thin(thinning) => {
                 let numbers = thinning.spans().iter().flat_map(|(end, length)| [end, length]);
                 (KIND_THIN, numbers.flat_map(|number| number.to_le_bytes()).collect())
@@ -142,6 +148,9 @@ impl ShardCommand {
             KIND_TAKE_BACK_CUTOFF => Self::TakeBackCutoff(time()?),
             KIND_TAKE_BACK_REQUEST_FLOOR => Self::TakeBackRequestFloor(time()?),
             KIND_COLD => Self::Cold(payload.clone()),
+            KIND_DELETE_AFTER_SEARCH => {
+                decode_delete_after_search(payload.clone()).ok_or(CommandError::Refused("the delete is malformed"))?
+            }
             KIND_THIN => {
                 Self::Thin(decode_thinning(payload).ok_or(CommandError::Refused("the thinning is malformed"))?)
             }
@@ -164,12 +173,39 @@ pub fn encode_delete(selection: Bytes, newest_border: Option<Timestamp>) -> (u8,
     }
 }
 
-fn encode_seal(seal: Seal, stored: &HighWaterMarks) -> Bytes {
-    let mut payload = seal.attempt.to_le_bytes().to_vec();
-    payload.put_u8(seal.border.is_some().into());
-    if let Some(border) = seal.border {
+/// Returns kind and payload of a delete with the findings of a search.
+pub fn encode_delete_after_search(selection: &[u8], newest_border: Option<Timestamp>, findings: &[u8]) -> (u8, Bytes) {
+    let mut payload = Vec::new();
+    put_border(&mut payload, newest_border);
+    payload.put_u32_le(selection.len() as u32);
+    (KIND_DELETE_AFTER_SEARCH, [&payload, selection, findings].concat().into())
+}
+
+fn decode_delete_after_search(mut payload: Bytes) -> Option<ShardCommand> {
+    let newest_border = take_border(&mut payload).ok()?;
+    let length = payload.try_get_u32_le().ok()? as usize;
+    let selection = (length <= payload.len()).then(|| payload.split_to(length))?;
+    Some(ShardCommand::DeleteAfterSearch { selection, newest_border, findings: payload })
+}
+
+fn put_border(payload: &mut Vec<u8>, border: Option<Timestamp>) {
+    payload.put_u8(border.is_some().into());
+    if let Some(border) = border {
         payload.put_i64_le(border.nanos());
     }
+}
+
+fn take_border(bytes: &mut impl Buf) -> Result<Option<Timestamp>, ()> {
+    match bytes.try_get_u8() {
+        Ok(0) => Ok(None),
+        Ok(1) => take_time(bytes).map(Some).ok_or(()),
+        _ => Err(()),
+    }
+}
+
+fn encode_seal(seal: Seal, stored: &HighWaterMarks) -> Bytes {
+    let mut payload = seal.attempt.to_le_bytes().to_vec();
+    put_border(&mut payload, seal.border);
     for (database, time) in stored.iter() {
         payload.put_u32_le(database.0);
         payload.put_i64_le(time.nanos());
@@ -179,11 +215,7 @@ fn encode_seal(seal: Seal, stored: &HighWaterMarks) -> Bytes {
 
 fn decode_seal(mut payload: &[u8]) -> Option<ShardCommand> {
     let attempt = payload.try_get_u64_le().ok()?;
-    let border = match payload.try_get_u8().ok()? {
-        0 => None,
-        1 => Some(take_time(&mut payload)?),
-        _ => return None,
-    };
+    let border = take_border(&mut payload).ok()?;
     let stored =
         payload.chunks(4 + 8).map(|mut mark| Some((DatabaseId(mark.try_get_u32_le().ok()?), decode_time(mark)?)));
     Some(ShardCommand::Seal { seal: Seal { attempt, border }, stored: stored.collect::<Option<_>>()? })
@@ -252,6 +284,12 @@ mod tests {
             ShardCommand::TakeBackCutoff(Timestamp::MIN),
             ShardCommand::TakeBackRequestFloor(Timestamp::default()),
             ShardCommand::Thin(vec![(60, 30), (i64::MAX, 5)].try_into().unwrap()),
+            ShardCommand::Cold("command".into()),
+            ShardCommand::DeleteAfterSearch {
+                selection: "selection".into(),
+                newest_border: Some(Timestamp::default()),
+                findings: "findings".into(),
+            },
         ];
         for (kind, command) in (16..).zip(commands) {
             let (header, payload) = command.clone().encode(plain.header);

@@ -42,9 +42,10 @@ use meridian_types::{
 use self::change_buffers::BufferedChange;
 pub use self::change_buffers::{BufferKey, ChangeBuffers};
 use self::change_index::ChangeIndex;
+pub use self::cold::NEEDS_COLD_SEARCH;
 use self::cold::{JobVote, LeasedManifest};
 use self::command::{CommandError, KIND_BATCH};
-pub use self::command::{KIND_WRITE, ShardCommand, encode_delete, frames};
+pub use self::command::{KIND_WRITE, ShardCommand, encode_delete, encode_delete_after_search, frames};
 use self::fences::ShardFences;
 use self::files::{FileOwner, is_replaced, partition, partition_of_old};
 pub use self::files::{PARTITION_MAX_DEFAULT, ShardFiles};
@@ -274,7 +275,12 @@ impl Shard {
                 }
                 Reply::Batch(replies)
             }
-            ShardCommand::Delete { selection, newest_border } => self.delete(header, &selection, newest_border)?,
+            ShardCommand::Delete { selection, newest_border } => {
+                self.delete(header, &selection, newest_border, None)?
+            }
+            ShardCommand::DeleteAfterSearch { selection, newest_border, findings } => {
+                self.delete(header, &selection, newest_border, Some(&findings))?
+            }
             ShardCommand::Drop => {
                 self.engine.drop_database(header.database);
                 self.fences.remove(&header.database);

@@ -147,8 +147,8 @@ codes! {
     ArchiveBusy = 40, Retry, "Run it again when the other command has ended. The lock of a killed command expires \
         after 10 minutes.";
     /// The store of the backups has refused the credentials, or there are none.
-    ArchiveDenied = 41, NotAllowed, "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their permissions; see \
-        docs/operating/backup.md.";
+    ArchiveDenied = 41, NotAllowed, "Check the keys and their permissions: AWS_ACCESS_KEY_ID and \
+        AWS_SECRET_ACCESS_KEY for S3, AZURE_* or GOOGLE_* variables for the others; see docs/operating/backup.md.";
     /// A restore is under way, or has replaced this one.
     Restoring = 42, Overloaded, "Try again when the restore has ended. That of a killed command ends after a minute.";
     /// The shard takes no points at or after the border of a resize.

@@ -36,6 +36,8 @@ pub(super) struct PageCache {
     slots_max: u64,
     /// `None` until the files are open.
     open: Mutex<Option<Arc<CacheFiles>>>,
+    /// The reason why they cannot be opened.
+    problem: Mutex<Option<String>>,
     metrics: ColdMetrics,
 }
 
@@ -49,18 +51,27 @@ struct CacheFiles {
 impl PageCache {
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf, settings: &ColdSettings, metrics: &ColdMetrics) -> Self {
         let slots_max = (settings.cache_bytes / settings.page_bytes).min(u32::MAX.into());
-        Self { disk, dir, page_bytes: settings.page_bytes, slots_max, open: Mutex::new(None), metrics: metrics.clone() }
+        Self {
+            disk,
+            dir,
+            page_bytes: settings.page_bytes,
+            slots_max,
+            open: Mutex::new(None),
+            problem: Mutex::new(None),
+            metrics: metrics.clone(),
+        }
     }
 
     /// Opens the files, and sets the size to which they may grow. `room` is the free space if the replicas share it.
     /// A file cannot shrink, so one that is far too large begins anew. Returns false if it cannot be opened.
     pub(super) fn tend(&self, room: Option<u64>) -> bool {
         let is_first = self.open.lock().is_none();
-        let Ok(mut files) = self.files().map_or_else(|| self.open_files(), Ok).inspect_err(|error| {
+        let opened = self.files().map_or_else(|| self.open_files(), Ok);
+        *self.problem.lock() = opened.as_ref().err().map(|error| {
             tracing::warn!(dir = %self.dir.display(), %error, "the cache of the cold store cannot be opened");
-        }) else {
-            return false;
-        };
+            format!("the cache in {} cannot be opened: {error}: check --cold-cache-dir", self.dir.display())
+        });
+        let Ok(mut files) = opened else { return false };
         let used = files.table.lock().len() as u64;
         let limit = room.map_or(self.slots_max, |room| (room / self.page_bytes).saturating_add(used) / ROOM_SHARE);
         let limit = limit.min(self.slots_max);
@@ -76,6 +87,11 @@ impl PageCache {
         drop(table);
         *self.open.lock() = Some(files);
         true
+    }
+
+    /// Returns the reason why the files cannot be opened, if they cannot.
+    pub(super) fn problem(&self) -> Option<String> {
+        self.problem.lock().clone()
     }
 
     /// Stores the pages that begin at `offset`. Only the last one of an object may be short.

@@ -1,9 +1,9 @@
 //! Checks that all nodes of a placement see the same store, before any row depends on it. At the first use of a store
-//! one node writes a marker with a new name, which the others must find.
+//! one node writes a marker with a new name, which the others must find. Each also proves that it may write and delete.
 
 use std::collections::BTreeSet;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use meridian_client::health::list;
 use meridian_env::{Context, Instant};
 use meridian_meta::{Catalogue, ColdChange, Command, Refused};
@@ -32,7 +32,7 @@ pub(crate) async fn set_cold_after(
     let nodes = nodes_of(&catalogue, &database.placement);
     let mut warnings = Vec::new();
     if after.nanos() > 0 {
-        prepare(node, &store, &nodes, at).await?;
+        prepare(node, (&store, &nodes), false, at).await?;
         let shards = catalogue.shards_of(&database.placement);
         let voters = shards.iter().filter_map(|id| catalogue.shards().get(id)).flat_map(|shard| &shard.replicas);
         let regions: BTreeSet<&str> =
@@ -55,10 +55,11 @@ pub(crate) async fn prepare_store(node: &Node, request: v1::PrepareStoreRequest)
     let at = node.env.clock.now() + CHECKS_MAX;
     node.read_meta(at).await?;
     let catalogue = node.catalogue();
-    match request.placement.as_str() {
-        "" => prepare(node, &request.store, &request.nodes.into_iter().map(NodeId).collect(), at).await,
-        placement => prepare(node, catalogue.cold().store_of(placement), &nodes_of(&catalogue, placement), at).await,
-    }
+    let (store, nodes) = match request.placement.as_str() {
+        "" => (request.store.as_str(), request.nodes.into_iter().map(NodeId).collect()),
+        placement => (catalogue.cold().store_of(placement), nodes_of(&catalogue, placement)),
+    };
+    prepare(node, (store, &nodes), request.dry_run, at).await
 }
 
 /// Serves `UseMarker`.
@@ -68,6 +69,7 @@ pub(crate) async fn use_marker(node: &Node, request: &v1::UseMarkerRequest) -> R
         MarkerAction::Find => store.find_marker(request.marker).await,
         MarkerAction::Write => store.write_marker(request.marker).await,
         MarkerAction::Delete => store.delete_marker(request.marker).await,
+        MarkerAction::List => store.shards().await.map(drop),
     }
 }
 
@@ -78,7 +80,12 @@ fn nodes_of(catalogue: &Catalogue, placement: &str) -> BTreeSet<NodeId> {
     voters.map(|replica| replica.node).chain(readers).collect()
 }
 
-async fn prepare(node: &Node, store: &str, nodes: &BTreeSet<NodeId>, at: Instant) -> Result<(), FailureWithLeader> {
+async fn prepare(
+    node: &Node,
+    (store, nodes): (&str, &BTreeSet<NodeId>),
+    is_dry_run: bool,
+    at: Instant,
+) -> Result<(), FailureWithLeader> {
     let catalogue = node.catalogue();
     let written = catalogue.cluster_version();
     if written < ClusterVersion::V0_4 {
@@ -87,7 +94,7 @@ async fn prepare(node: &Node, store: &str, nodes: &BTreeSet<NodeId>, at: Instant
     let Some(first) = nodes.first() else { return Ok(()) };
     let known = catalogue.cold_markers().get(store).copied();
     let marker = known.unwrap_or_else(|| node.env.rng.u64());
-    let ask = |on: NodeId, action: MarkerAction| async move {
+    let ask = |on: NodeId, action: MarkerAction, marker: u64| async move {
         let request = v1::UseMarkerRequest { node: on.0, store: store.to_owned(), marker, action: action.into() };
         let context = Context::own(at);
         let asked = node
@@ -101,12 +108,26 @@ async fn prepare(node: &Node, store: &str, nodes: &BTreeSet<NodeId>, at: Instant
             ),
         })
     };
-    if known.is_none() {
-        ask(*first, MarkerAction::Write).await.map_err(|failure| (failure, None))?;
+    if is_dry_run {
+        let action = if known.is_some() { MarkerAction::Find } else { MarkerAction::List };
+        return try_join_all(nodes.iter().map(|on| ask(*on, action, marker)))
+            .await
+            .map(drop)
+            .map_err(|failure| (failure, None));
     }
-    if let Err(failure) = try_join_all(nodes.iter().map(|on| ask(*on, MarkerAction::Find))).await {
+    if known.is_none() {
+        ask(*first, MarkerAction::Write, marker).await.map_err(|failure| (failure, None))?;
+    }
+    let check = |on: NodeId| async move {
+        ask(on, MarkerAction::Find, marker).await?;
+        // Named after the node, so that the next check removes one that was left behind.
+        ask(on, MarkerAction::Write, on.0.into()).await?;
+        ask(on, MarkerAction::Delete, on.0.into()).await
+    };
+    // All checks run to their end, so that none stops between its write and its delete.
+    if let Some(failure) = join_all(nodes.iter().copied().map(check)).await.into_iter().find_map(Result::err) {
         if known.is_none() {
-            drop(ask(*first, MarkerAction::Delete).await);
+            drop(ask(*first, MarkerAction::Delete, marker).await);
         }
         return Err((failure, None));
     }

@@ -36,9 +36,11 @@ pub(crate) fn of_node(node: &Node) -> Option<v1::ColdNode> {
             Ok(store) => (store.location(), store.problem().unwrap_or_default()),
             Err(failure) => (String::new(), failure.message),
         };
-        v1::ColdStoreState { name: name.to_owned(), location, error }
+        let is_reached = node.cold.stores.get(name).is_some_and(|store| store.is_reached());
+        v1::ColdStoreState { name: name.to_owned(), location, error, is_reached }
     });
-    let mut state = v1::ColdNode { stores: stores.collect(), ..Default::default() };
+    let cache_error = node.cold.cache.as_ref().and_then(|cache| cache.problem()).unwrap_or_default();
+    let mut state = v1::ColdNode { stores: stores.collect(), cache_error, ..Default::default() };
     let now = node.clock.steady();
     let mut databases = BTreeMap::new();
     for database in catalogue.databases().values() {

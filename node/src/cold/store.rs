@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,6 +38,8 @@ pub(crate) struct ColdStore {
     metrics: ColdMetrics,
     /// The outcome of the last request, if there was one.
     last: Mutex<Option<Result<(), String>>>,
+    /// True once the marker has been found.
+    is_reached: AtomicBool,
     /// Problems that a successful read does not disprove, each with the time at which it last showed.
     lasting: Mutex<BTreeMap<LastingProblem, (Instant, String)>>,
 }
@@ -66,6 +69,7 @@ impl ColdStore {
             node,
             metrics: metrics.clone(),
             last: Mutex::new(None),
+            is_reached: AtomicBool::new(false),
             lasting: Mutex::default(),
         }
     }
@@ -80,9 +84,19 @@ impl ColdStore {
         self.store.locate(&self.key(shard, object))
     }
 
-    /// True if the last request has succeeded.
+    /// True if the marker has been found, and the last request has succeeded.
     pub(super) fn has_answered(&self) -> bool {
-        matches!(*self.last.lock(), Some(Ok(())))
+        self.is_reached() && matches!(*self.last.lock(), Some(Ok(())))
+    }
+
+    /// True if the marker has been found since the node's start.
+    pub(super) fn is_reached(&self) -> bool {
+        self.is_reached.load(Ordering::Relaxed)
+    }
+
+    /// True if the marker has never been found, and the last request has failed.
+    pub(super) fn has_always_failed(&self) -> bool {
+        !self.is_reached() && matches!(*self.last.lock(), Some(Err(_)))
     }
 
     /// Returns the reason why the last request has failed, or else a recent problem that has not been resolved.
@@ -110,7 +124,9 @@ impl ColdStore {
                 Failure::new(Code::ColdStore, format!("its marker {} {text}", self.store.locate(&key)))
             })
         };
-        self.request(StoreOperation::Get, READ_MAX, found).await
+        self.request(StoreOperation::Get, READ_MAX, found).await?;
+        self.is_reached.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Writes a marker. Never creates the root of the store, which may be the place of a mount that has failed.

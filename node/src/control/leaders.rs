@@ -1,6 +1,7 @@
 //! Decides who should lead the groups that this node leads. Shards go home to the replica that the catalogue prefers,
 //! or else to the best region that their placement names, so that leaders stay spread and near their users. A node that
-//! is drained, or whose disk hangs or is short of space, hands all of them over.
+//! is drained, or whose disk hangs or is short of space, hands all of them over. One that lacks a cold store hands over
+//! the shards that need it.
 //!
 //! A transfer stops the writes of a shard for a moment, and may fail. So leaders go home only if the node there is sure
 //! to take over, and never soon after another change.
@@ -14,6 +15,7 @@ use meridian_proto::v1;
 use meridian_raft::{DiskLevel, Group, Groups, Machine, Successor};
 use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId};
 
+use crate::cold::peers::PeerStores;
 use crate::join::formation::replica_id;
 use crate::node::Node;
 use crate::service::NodeService;
@@ -43,8 +45,15 @@ const STEP_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn run(node: Node, groups: Groups, service: NodeService) {
     let mut catalogues = node.watch_catalogue();
     let mut levels = node.disk.levels();
-    let mut keeper =
-        LeaderKeeper { node, groups, steady: BTreeMap::new(), last_node: None, led: BTreeMap::new(), started: None };
+    let mut keeper = LeaderKeeper {
+        node,
+        groups,
+        steady: BTreeMap::new(),
+        last_node: None,
+        led: BTreeMap::new(),
+        started: None,
+        peer_stores: PeerStores::default(),
+    };
     loop {
         catalogues.mark_unchanged();
         keeper.pass().await;
@@ -71,6 +80,7 @@ struct LeaderKeeper {
     led: BTreeMap<GroupId, LedGroup>,
     /// Version of the catalogue when this node started. A drain that is not later was for this start.
     started: Option<u64>,
+    peer_stores: PeerStores,
 }
 
 /// A group that this node has led at some pass.
@@ -114,6 +124,8 @@ enum Reason {
     DiskSpace,
     /// The replica here is about to leave the group.
     Leaves,
+    /// The node lacks the cold store of the shard.
+    NoColdStore,
 }
 
 impl LeaderKeeper {
@@ -139,7 +151,7 @@ impl LeaderKeeper {
         let meta = self.node.meta.clone();
         let own = reason.is_none().then_some(self.node.id);
         let homes = catalogue.catalogue_homes(own).into_iter().map(replica_id).collect::<Vec<_>>();
-        self.tend(&catalogue, &meta, (&homes, reason), None).await;
+        self.tend(&catalogue, &meta, (&homes, reason), None, None).await;
         for shard in catalogue.shards().values() {
             let group = self.node.shards.read().get(&shard.id).cloned();
             if let Some(group) = group {
@@ -153,21 +165,24 @@ impl LeaderKeeper {
                 let leaving = catalogue.move_of(shard.id).filter(leaves).and_then(|moving| moving.from);
                 let (leaving, own) = (leaving.map(|from| from.id), group.spec().replica);
                 let reason = (Some(own) == leaving).then_some(Reason::Leaves).or(reason);
+                let reason =
+                    reason.or(self.node.cold.lacks_store_of(&catalogue, shard.id).then_some(Reason::NoColdStore));
                 let mut homes = catalogue.homes(shard, Some(own).filter(|_| reason.is_none()));
                 homes.retain(|home| Some(*home) != leaving);
-                self.tend(&catalogue, &group, (&homes, reason), leaving).await;
+                self.tend(&catalogue, &group, (&homes, reason), leaving, catalogue.cold_store_of(shard.id)).await;
             }
         }
     }
 
     /// Hands a group over if this node leads it and another one should, but never to the replica that is about to leave
-    /// the group.
+    /// the group. `cold_store` is the one that its leader needs.
     async fn tend<M: Machine>(
         &mut self,
         catalogue: &Catalogue,
         group: &Group<M>,
         (homes, reason): (&[ReplicaId], Option<Reason>),
         leaving: Option<ReplicaId>,
+        cold_store: Option<&str>,
     ) {
         let (id, clock) = (group.spec().group, &*self.node.env.clock);
         if !group.is_leader() {
@@ -191,6 +206,13 @@ impl LeaderKeeper {
             // space.
             others.retain(|other| reason == Some(Reason::Leaves) || group.disk_level(other.node) < DiskLevel::Full);
             successors = others;
+        }
+        if let Some(store) = cold_store.filter(|_| reason.is_some() || !homes.is_empty()) {
+            let having = self.peer_stores.having(&self.node, store, &successors).await;
+            // For the other reasons, a leader that fails queries of cold rows is better than this one.
+            if !having.is_empty() || matches!(reason, None | Some(Reason::NoColdStore)) {
+                successors = having;
+            }
         }
         let is_steady = |node| self.steady.get(&node).is_some_and(|from| now >= *from);
         let led_for = now.saturating_duration_since(led.since);
@@ -236,7 +258,7 @@ impl LeaderKeeper {
 /// True if a node whose disk is at the level `other` may take over from this one. It must not want to hand back.
 fn has_space_to_lead(other: DiskLevel, own: DiskLevel, reason: Option<Reason>) -> bool {
     match reason {
-        None => other == DiskLevel::Enough,
+        None | Some(Reason::NoColdStore) => other == DiskLevel::Enough,
         Some(Reason::DiskSpace) => other < own.min(DiskLevel::Full),
         Some(Reason::Drained | Reason::DiskHangs) => other < DiskLevel::Full || own >= DiskLevel::Full,
         Some(Reason::Leaves) => true,
@@ -256,7 +278,7 @@ fn next_leader(
     let at_home = homes.iter().find_map(at);
     let next = match reason {
         Some(Reason::Drained | Reason::Leaves) => at_home.or(successors.first()),
-        Some(Reason::DiskSpace) => at_home.or(successors.iter().find(|other| is_ready(other))),
+        Some(Reason::DiskSpace | Reason::NoColdStore) => at_home.or(successors.iter().find(|other| is_ready(other))),
         Some(Reason::DiskHangs) => at_home.or(successors.first()).filter(|_| led_for >= STALLED_AFTER),
         None => {
             let settled = SETTLED * 2_u32.pow(led.returned.min(DOUBLED_MAX));

@@ -31,6 +31,7 @@ fn preferred_shards(node: &Node) -> Vec<(ShardId, NodeId)> {
         catalogue.moves().any(|moved| moved.shard == shard && moved.is_to(node.id) && moved.ended >= node.started)
     };
     let shards = catalogue.shards().values().filter(|shard| shard.home() == Some(node.id) && !has_come(shard.id));
+    let shards = shards.filter(|shard| !node.cold.lacks_store_of(&catalogue, shard.id));
     shards.filter_map(|shard| Some((shard.id, groups.get(&shard.id)?.leader()?))).collect()
 }
 

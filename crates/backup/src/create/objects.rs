@@ -9,7 +9,7 @@ use meridian_engine::{ColdObject, MANIFEST, ObjectId, SavedManifest};
 use meridian_proto::v1;
 use meridian_raft::decode_tail;
 use meridian_shard::committed_objects;
-use meridian_types::Failure;
+use meridian_types::{Code, Failure};
 
 use super::attempt::{BackupAttempt, PinnedShard, SOURCE_PATIENCE};
 use super::survivors::unreadable;
@@ -82,6 +82,12 @@ impl ShardObjects {
                 };
                 let parts = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok).boxed();
                 let copied = futures::future::try_join(read, writer.put(&file, parts)).await;
+                let copied = copied.map_err(|mut failure| {
+                    if failure.code == Code::DamagedBackup {
+                        failure.message += "; it comes from the cold store: see `meridian cold verify`";
+                    }
+                    failure
+                });
                 copied.map_err(|failure| attempt.blame(pin, failure))?;
             }
             files.push(file);

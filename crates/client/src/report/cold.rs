@@ -16,7 +16,7 @@ pub struct ColdRecord {
     pub garbage_bytes: u64,
     /// One for each retention policy.
     pub databases: Vec<ColdDatabaseRecord>,
-    /// The reasons why nodes cannot use a store.
+    /// The reasons why nodes cannot use a store, or their cache.
     pub problems: Vec<String>,
     /// False if some shard has no leader that answers, or two, so that the sums are off.
     pub is_complete: bool,
@@ -54,6 +54,7 @@ impl ColdRecord {
                     if store.location.is_empty() { store.error.clone() } else { format!("{node}: {}", store.error) };
                 record.problems.push(problem);
             }
+            record.problems.extend((!cold.cache_error.is_empty()).then(|| format!("{node}: {}", cold.cache_error)));
             counted.extend(&cold.shards);
             record.garbage_bytes += cold.garbage_bytes;
             for part in &cold.databases {

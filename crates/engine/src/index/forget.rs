@@ -169,6 +169,12 @@ impl EmptySeriesSearch {
         Ok(empty.into_iter().map(SeriesNumber).collect())
     }
 
+    /// Takes these series as the only ones with rows in objects.
+    pub(crate) fn take_for_objects(&mut self, with_rows: &RoaringBitmap) {
+        self.candidates -= with_rows;
+        self.databases.values_mut().for_each(|(sources, _)| sources.drop_objects());
+    }
+
     /// True if the engine still uses all files of the search.
     pub fn has_only_files_of(&self, engine: &Engine) -> bool {
         self.databases.values().all(|(sources, _)| sources.are_used_by(engine))

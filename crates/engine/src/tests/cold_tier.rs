@@ -9,12 +9,13 @@ use meridian_env::sim::SimHost;
 use meridian_env::{Disk, Rng};
 use meridian_query::{Aggregate, Selection};
 use meridian_types::Incarnation;
+use meridian_types::metrics::{MEASUREMENT, VALUE_FIELD};
 use parking_lot::Mutex;
 
 use super::*;
 use crate::{
-    ColdCommand, ColdJob, ColdJobError, ColdObject, FlushPoint, JobKind, JobLimits, JobStep, NamesOf, ObjectCache,
-    ObjectId, ObjectTarget, RowCursor, StoreError,
+    ColdCommand, ColdFindings, ColdJob, ColdJobError, ColdObject, FlushPoint, JobKind, JobLimits, JobStep, NamesOf,
+    ObjectCache, ObjectId, ObjectTarget, RowCursor, StoreError,
 };
 
 const LIMITS: JobLimits = JobLimits { unit: 2, span_max: 16, object_bytes: 300, job_bytes: 5_000 };
@@ -97,6 +98,10 @@ impl Objects {
 enum Entry {
     Write(DatabaseId, Vec<Row>),
     Delete(DatabaseId, Option<u8>, i64, i64),
+    /// Samples of a metric: host and times.
+    Samples(u8, Vec<i64>),
+    Thin(Vec<(i64, i64)>),
+    DeleteAfterSearch(Selection, Option<ColdFindings>),
     Cutoff(i64),
     TakeBackCutoff(i64),
     DropMeasurement(u8),
@@ -107,6 +112,8 @@ enum Entry {
 #[derive(Clone, Debug)]
 enum Step {
     Apply(Entry),
+    /// Deletes samples of one host or of all, after a search.
+    DeleteSamples(Option<u8>, i64, i64),
     BeginMove(DatabaseId, i64, i64),
     /// Merges the object at this position.
     BeginMerge(usize),
@@ -142,6 +149,33 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+fn step_with_thinning() -> impl Strategy<Value = Step> {
+    let samples = (0..3_u8, prop::collection::vec(0_i64..24, 1..8));
+    let spans = prop::sample::select(vec![vec![(24, 2)], vec![(24, 4)], vec![(16, 8), (24, 4)]]);
+    prop_oneof![
+        6 => samples.prop_map(|(host, times)| Step::Apply(Entry::Samples(host, times))),
+        2 => spans.prop_map(|spans| Step::Apply(Entry::Thin(spans))),
+        5 => (prop::option::of(0..3_u8), -2_i64..22, 1_i64..6)
+            .prop_map(|(host, start, length)| Step::DeleteSamples(host, start, start + length)),
+        1 => (0_i64..16, 1_i64..24).prop_map(|(at, length)| Step::BeginMove(D1, at, at + length)),
+        1 => Just(Step::Commit),
+        3 => (8_i64..30).prop_map(Step::Sync),
+        2 => (0..2_usize).prop_map(Step::Flush),
+        2 => (0..2_usize).prop_map(Step::Compact),
+        1 => (0..2_usize).prop_map(Step::Reopen),
+    ]
+}
+
+fn of_host(host: Option<u8>, start: i64, end: i64) -> Selection {
+    let matchers = host.map(|host| Matcher::new("host", MatchOp::Eq, format!("h{host}")).unwrap());
+    Selection::builder(range(start, end)).matchers(matchers).build().unwrap()
+}
+
+fn samples(host: u8, times: &[i64]) -> Frame {
+    let (host, fields) = (format!("h{host}"), [(VALUE_FIELD, ValueRef::F64(times.len() as f64))]);
+    frame(&Vec::from_iter(times.iter().map(|time| (MEASUREMENT, &*host, *time, &fields[..]))))
+}
+
 fn range(start: i64, end: i64) -> TimeRange {
     TimeRange::new(at(start), at(end)).unwrap()
 }
@@ -164,13 +198,14 @@ fn apply(engine: &mut Engine, log: &[Entry]) -> Option<ColdJob> {
     let index = log.len() as u64;
     match log.last()? {
         Entry::Write(database, rows) => drop(engine.write(*database, &encode(rows))),
-        Entry::Delete(database, host, start, end) => {
-            let matchers = host.map(|host| Matcher::new("host", MatchOp::Eq, format!("h{host}")).unwrap());
-            engine.delete(
-                index,
-                *database,
-                Selection::builder(range(*start, *end)).matchers(matchers).build().unwrap(),
-            );
+        Entry::Delete(database, host, start, end) => engine.delete(index, *database, of_host(*host, *start, *end)),
+        Entry::Samples(host, times) => drop(engine.write(D1, &samples(*host, times))),
+        Entry::Thin(spans) => engine.thin(D1, &spans.clone().try_into().unwrap(), Some(at(24))),
+        Entry::DeleteAfterSearch(selection, found) => {
+            // The twin has no objects, and so no use for findings.
+            let found = found.as_ref().filter(|_| engine.has_cold_tier());
+            assert!(!engine.needs_cold_search(D1, selection, found));
+            engine.delete_after_search(index, D1, selection.clone(), found);
         }
         Entry::Cutoff(time) => engine.cut_off(D1, at(*time)),
         Entry::TakeBackCutoff(time) => engine.take_back_cutoff(index, D1, at(*time)),
@@ -180,6 +215,7 @@ fn apply(engine: &mut Engine, log: &[Entry]) -> Option<ColdJob> {
             let written_after = |database, job: u64| {
                 let frames = log[job as usize..].iter().filter_map(|entry| match entry {
                     Entry::Write(to, rows) if *to == database => Some(encode(rows)),
+                    Entry::Samples(host, times) => Some(samples(*host, times)),
                     _ => None,
                 });
                 let times =
@@ -217,6 +253,10 @@ impl Shard {
     fn take(&mut self, step: Step) {
         match step {
             Step::Apply(entry) => self.apply(entry),
+            Step::DeleteSamples(host, start, end) => {
+                let selection = of_host(host, start, end);
+                self.apply(Entry::DeleteAfterSearch(selection.clone(), self.search(&selection)));
+            }
             Step::BeginMove(database, start, end) => self.begin(JobKind::Move(database, range(start, end))),
             Step::BeginMerge(position) => {
                 let object = self.replicas[0].engine.cold_objects().nth(position);
@@ -246,6 +286,11 @@ impl Shard {
                 }
             }
         }
+    }
+
+    fn search(&self, selection: &Selection) -> Option<ColdFindings> {
+        let mut search = self.replicas[0].engine.cold_search(D1, selection).unwrap()?;
+        ColdFindings::decode(&self.objects.fetching(|| search.run()).unwrap().encode())
     }
 
     fn begin(&mut self, kind: JobKind) {
@@ -352,6 +397,20 @@ proptest! {
             shard.check(&plan);
         }
     }
+
+    #[test]
+    fn thinned_samples_are_those_without_a_tier(steps in prop::collection::vec(step_with_thinning(), 1..40)) {
+        let mut shard = Shard::new();
+        let plan = Plan::builder(MEASUREMENT, TimeRange::ALL).fields([(VALUE_FIELD.to_owned(), FieldType::F64)]);
+        let plan = plan.build().unwrap();
+        for step in steps {
+            shard.take(step);
+            let expected = shard.objects.rows(&shard.twin, D1, &plan).unwrap();
+            for replica in &shard.replicas {
+                prop_assert_eq!(&shard.objects.rows(&replica.engine, D1, &plan).unwrap(), &expected);
+            }
+        }
+    }
 }
 
 fn values(range: TimeRange) -> meridian_query::PlanBuilder {
@@ -399,4 +458,21 @@ fn a_view_keeps_the_objects_of_its_generation() {
     assert_eq!((status(&shard).generation, status(&shard).oldest_generation), (1, 0));
     drop(view);
     assert_eq!(status(&shard).oldest_generation, 1);
+}
+
+#[test]
+fn findings_hold_until_the_cold_rows_of_their_interval_change() {
+    let mut shard = Shard::new();
+    shard.apply(Entry::Samples(0, vec![0, 2, 6, 9]));
+    shard.take(Step::Sync(16));
+    shard.apply(Entry::Thin(vec![(24, 8)]));
+    let selection = of_host(None, 0, 4);
+    let found = shard.search(&selection);
+    let needs = |shard: &mut Shard, found| shard.replicas[1].engine.needs_cold_search(D1, &selection, found);
+    assert!(needs(&mut shard, None) && !needs(&mut shard, found.as_ref()));
+    shard.take(Step::DeleteSamples(None, 8, 16));
+    assert!(!needs(&mut shard, found.as_ref()));
+    shard.take(Step::DeleteSamples(None, 2, 3));
+    assert!(shard.search(&of_host(None, 0, 8)).is_none());
+    assert!(needs(&mut shard, found.as_ref()));
 }

@@ -1,17 +1,41 @@
 //! Proposes deletes from routers to the log of their shard. Each is checked fully before, so that every entry in a log
 //! can be applied.
 
+use meridian_engine::ColdFindings;
 use meridian_proto::v1;
 use meridian_query::{SELECTION_BYTES_MAX, Selection};
-use meridian_shard::{Reply, encode_delete};
+use meridian_shard::{NEEDS_COLD_SEARCH, Reply, encode_delete, encode_delete_after_search};
 use meridian_types::{ClusterVersion, Code, Failure, TAG_VALUE_BYTES_OF_0_3_MAX, Timestamp};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
 use super::seal::checked_time;
+use crate::cold::search;
 use crate::node::Node;
+use crate::service::deadline_in;
 
 /// Proposes a delete and answers when it is applied.
-pub(crate) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
+pub(crate) async fn serve(
+    node: &Node,
+    mut request: v1::ShardDelete,
+) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
+    let until = deadline_in(&node.env, request.deadline_ms);
+    match propose(node, &request, None).await {
+        Err((refusal, None)) if refusal.code == NEEDS_COLD_SEARCH => {
+            let findings = Box::pin(search::for_delete(node, &request, until)).await;
+            let findings = findings.and_then(|found| found.ok_or(refusal)).map_err(|failure| (failure, None))?;
+            request.deadline_ms = until.saturating_duration_since(node.env.clock.now()).as_millis().max(1) as u32;
+            // If the cold rows have changed meanwhile, it is refused again, and the router repeats it.
+            propose(node, &request, Some(&findings)).await
+        }
+        outcome => outcome,
+    }
+}
+
+async fn propose(
+    node: &Node,
+    request: &v1::ShardDelete,
+    findings: Option<&ColdFindings>,
+) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
     let entry = EntryRequest {
         shard: request.shard,
         incarnation: request.incarnation,
@@ -30,7 +54,10 @@ pub(crate) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::S
     if newest_border.is_some() && version < ClusterVersion::V0_3 {
         return Err((Failure::new(Code::WrongVersion, format!("the formats of {version} have no borders")), None));
     }
-    let (kind, payload) = encode_delete(request.selection.clone(), newest_border);
+    let (kind, payload) = match findings {
+        None => encode_delete(request.selection.clone(), newest_border),
+        Some(findings) => encode_delete_after_search(&request.selection, newest_border, &findings.encode()),
+    };
     let proposal = prepare_proposal(node, kind, entry).await?;
     check(&request.selection, version).map_err(|failure| (failure, None))?;
     match proposal.propose(payload).await? {
