@@ -314,14 +314,23 @@ mod tests {
         manifest
     }
 
+    fn example_with_tier() -> Manifest {
+        use crate::tier::file::{ObjectTotals, TierRecord};
+        let totals = [(DatabaseId(1), ObjectTotals { bytes: 900, points: 80, time_min: -5, time_max: 7 })].into();
+        let tier = TierRecord { file: 2, bytes: 120, hash: 0x0102, changes: 6, generation: 2, totals };
+        Manifest { tier: Some(tier), ..example_with_thinning() }
+    }
+
     #[test]
     fn golden() {
         let goldens = [
             include_str!("../testdata/manifest_v1.txt"),
             include_str!("../testdata/manifest_v2.txt"),
             include_str!("../testdata/manifest_v3.txt"),
+            include_str!("../testdata/manifest_v4.txt"),
         ];
-        for (manifest, golden) in [example(), example_with_series(), example_with_thinning()].into_iter().zip(goldens) {
+        let examples = [example(), example_with_series(), example_with_thinning(), example_with_tier()];
+        for (manifest, golden) in examples.into_iter().zip(goldens) {
             let hex: String = golden.lines().filter(|line| !line.starts_with('#')).collect();
             let bytes = manifest.encode().expect("encodes");
             let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -1,6 +1,7 @@
 //! Tests of `apply`: commands in, replies and state out.
 
 mod access;
+mod cold;
 mod commands;
 mod continuous;
 mod left;
