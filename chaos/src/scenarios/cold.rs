@@ -25,6 +25,7 @@ pub(crate) const REQUIRED: &[&str] = &[
     disturbance::OUTAGE,
     disturbance::FAILED_QUERY,
     disturbance::INTERRUPTED_UPLOAD,
+    disturbance::ORPHAN,
     disturbance::DROP,
     disturbance::RESIZE,
     disturbance::MOVE,

@@ -19,6 +19,7 @@ use crate::scenarios::testbed::{StoreCondition, hosts_by_id, leader_of, leading_
 pub(super) const OUTAGE: &str = "outage of the store";
 pub(super) const FAILED_QUERY: &str = "query that needs a failed store";
 pub(super) const INTERRUPTED_UPLOAD: &str = "interrupted upload";
+pub(super) const ORPHAN: &str = "void upload while a follower is down";
 pub(super) const DROP: &str = "drop during an upload";
 pub(super) const RESIZE: &str = "resize";
 pub(super) const MOVE: &str = "move of a replica";
@@ -36,7 +37,7 @@ pub(super) async fn strike(
     let mut backup = None;
     store.set_condition(bed.pick(&[StoreCondition::Healthy, StoreCondition::Slow(150), StoreCondition::Flaky]));
     bed.sleep_ms(300..1_500).await;
-    match bed.rng.below(20) {
+    match bed.rng.below(22) {
         0..2 => Box::pin(fail_store(load, operator)).await?,
         2..5 => Box::pin(interrupt_upload(load, operator)).await?,
         5..7 => Box::pin(drop_during_upload(load, operator)).await?,
@@ -58,6 +59,7 @@ pub(super) async fn strike(
             begin_move(&bed.env, &router, |_, _| true).await.into_iter().for_each(|_| bed.count(MOVE));
             kill_objects(load, operator).await?;
         }
+        17..19 => Box::pin(void_upload_without_follower(load, operator)).await?,
         _ => HostFault::draw(cluster).last_ms(bed, 50..3_000).await,
     }
     bed.sleep_ms(300..2_000).await;
@@ -144,6 +146,30 @@ async fn interrupt_upload(load: &FeedLoad<'_>, operator: &ColdOperator<'_>) -> C
         Ok(())
     };
     tokio::join!(fault, changes).1
+}
+
+/// Voids a job during its upload, while a follower that has seen nothing of it is down. Its objects must stay.
+async fn void_upload_without_follower(load: &FeedLoad<'_>, operator: &ColdOperator<'_>) -> Checked {
+    let FeedLoad { bed, clients, .. } = *load;
+    let status = clients.cluster.wait_healthy().await?;
+    let shard = bed.pick(&status.shards);
+    let followers = shard.replicas.iter().map(|replica| NodeId(replica.node));
+    let followers = Vec::from_iter(followers.filter(|node| Some(*node) != leader_of(&status, shard.id)));
+    let [down, successor, ..] = followers[..] else { return Ok(()) };
+    let outage = HostFault::PowerLoss(vec![hosts_by_id(&status)[&down].clone()]);
+    let voiding = async {
+        operator.store.set_condition(StoreCondition::Slow(800));
+        clients.write(WriteForm::Rows, 0, clients.row_of_every_pod(clients.now() - 200 * SECOND)).await?;
+        tokio::select! {
+            biased;
+            true = await_upload(load, operator) => bed.count(ORPHAN),
+            synced = operator.try_sync() => return synced,
+        }
+        clients.cluster.transfer_leader(shard.id, successor.0).await;
+        operator.store.set_condition(StoreCondition::Healthy);
+        kill_objects(load, operator).await
+    };
+    tokio::join!(outage.last_ms(bed, 7_000..9_000), voiding).1
 }
 
 /// Moves the rows of a second database, and drops it meanwhile or lets them expire.
