@@ -53,12 +53,13 @@ class Prometheus:
 
 @contextmanager
 def monitored_cluster() -> Iterator[Prometheus]:
-    """Starts a cluster with a pipeline, and a Prometheus that has seen them at work for some seconds."""
+    """Starts a cluster with a cold store and a pipeline, and a Prometheus that has seen them at work for some seconds."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        dev = stack.enter_context(dev_server(folder / "data"))
+        (folder / "cold").mkdir()
+        dev = stack.enter_context(dev_server(folder / "data", flags=[f"--cold-store={folder}/cold"]))
         write_and_read(dev.http, dev.grpc)
-        meridian(dev.grpc, "db", "create", "copy")
+        meridian(dev.grpc, "db", "create", "copy", "--cold-after=30d")
         (folder / "copy.toml").write_text('from.changes.database = "demo"\nto.meridian.database = "copy"\n')
         connect = unused_address()
         copy = [BINARY, "connect", "copy.toml", "--state", str(folder), "--server", dev.grpc, "--http", connect]

@@ -2,7 +2,7 @@
 
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,9 +35,9 @@ class DevServer:
 
 
 @contextmanager
-def dev_server(data: Path, http: str = "", grpc: str = "") -> Iterator[DevServer]:
+def dev_server(data: Path, http: str = "", grpc: str = "", flags: Sequence[str] = ()) -> Iterator[DevServer]:
     """Runs the server on this directory, with its log beside it. It gets unused addresses unless they are given."""
     http, grpc, log = http or unused_address(), grpc or unused_address(), data.with_suffix(".log")
-    command = [BINARY, "dev", "--data", str(data), "--http", http, "--grpc", grpc]
+    command = [BINARY, "dev", "--data", str(data), "--http", http, "--grpc", grpc, *flags]
     with running(command, log, lambda: is_ready(http)) as process:
         yield DevServer(http, grpc, log, process)

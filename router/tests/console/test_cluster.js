@@ -1,6 +1,9 @@
 // The Cluster page while nodes, the quorum and the router go away, and while a replica moves.
 
 import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import path from "node:path";
 import { test } from "node:test";
 
 import { assertAccessible, ConsoleHarness, tabTo, until } from "./harness.js";
@@ -58,6 +61,21 @@ test("a silent router is named, and the last data stays with its age", async (co
   harness.signal("router", "SIGCONT");
   await healthy.waitFor();
   assert.equal(await page.getByRole("alert").count(), 0);
+});
+
+test("the cold tier has a line, which names a store that is gone", async (context) => {
+  const store = await mkdtemp(path.join(tmpdir(), "meridian-cold-"));
+  context.after(() => rm(store, { recursive: true, force: true }));
+  const harness = await start(context, { flags: [`--cold-store=${store}`, "--cold-cache-bytes=0", "--shards=1"] });
+  await harness.meridian("db", "create", "old", "--cold-after=1d");
+  await fetch(`http://${harness.http}/write?db=old`, { method: "POST", body: "m v=1 1" });
+  await harness.meridian("cold", "sync");
+  const page = await harness.open();
+  await page.getByText(/^Cold tier: .+ in 1 object, 0 B waiting to move$/).waitFor();
+  await rm(store, { recursive: true });
+  await harness.meridian("cold", "verify", "--timeout=1s");
+  await page.getByText(/^Cold tier: .+ waiting to move\. n\d: /).waitFor();
+  await assertAccessible(page);
 });
 
 test("a move appears and ends", async (context) => {
