@@ -42,16 +42,22 @@ pub(super) async fn strike(
         2..5 => Box::pin(interrupt_upload(load, operator)).await?,
         5..7 => Box::pin(drop_during_upload(load, operator)).await?,
         7..10 => {
-            store.set_condition(StoreCondition::Slow(400));
+            store.set_condition(bed.pick(&[StoreCondition::Slow(400), StoreCondition::SlowRanges(1_500)]));
             let (taken, ()) =
                 tokio::try_join!(Box::pin(ResizeBackup::take(load.clients)), kill_objects(load, operator))?;
             backup = Some(taken);
         }
-        10..14 => {
+        10..12 => {
             let node = bed.pick(&cluster.nodes);
             let slow = HostFault::SlowDisk(node.clone(), Duration::from_millis(400));
             let fault = bed.pick(&[HostFault::PowerLoss(vec![node]), slow]);
             tokio::join!(fault.last_ms(bed, 3_000..6_000), kill_objects(load, operator)).1?;
+        }
+        12..14 => {
+            // A flush takes longer than a sweep, so the replica has applied what its files lack.
+            store.set_condition(StoreCondition::Healthy);
+            let slow = HostFault::SlowDisk(bed.pick(&cluster.nodes), Duration::from_millis(1_500));
+            tokio::join!(slow.last_ms(bed, 7_000..9_000), kill_objects(load, operator)).1?;
         }
         14 => resizes.resize(false).await.map(|()| bed.count(RESIZE))?,
         15..17 if cluster.nodes.len() > 3 => {

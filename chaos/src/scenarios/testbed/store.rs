@@ -26,6 +26,8 @@ pub(crate) enum StoreCondition {
     Healthy,
     /// Each request takes up to so many milliseconds.
     Slow(u64),
+    /// Only reads of ranges do, so objects are deleted sooner than a backup copies them.
+    SlowRanges(u64),
     /// Some requests fail, before or after their effect, and some answers are damaged.
     Flaky,
     /// No request is ever answered.
@@ -227,7 +229,11 @@ impl Store for SimStore {
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Option<Bytes>, Failure> {
-        self.read(key, range).await
+        let part = self.read(key, range).await;
+        if let StoreCondition::SlowRanges(millis) = self.condition() {
+            self.clock.sleep(Duration::from_millis(self.rng.below(millis))).await;
+        }
+        part
     }
 
     async fn put(&self, key: &str, _: u64, parts: PartStream<'_>) -> Result<(), Failure> {
