@@ -116,17 +116,18 @@ impl ColdStore {
 
     /// Fails unless the store has the marker. Without it, an empty folder may be one that is not mounted or not shared.
     pub(super) async fn find_marker(&self, marker: u64) -> Result<(), Failure> {
-        let key = self.marker_key(marker);
-        let found = async {
-            self.store.get(&key).await?.map(drop).ok_or_else(|| {
-                let text = "is missing: check that the store is mounted, and that all nodes name the same one; a new \
-                            store needs all files of the old one";
-                Failure::new(Code::ColdStore, format!("its marker {} {text}", self.store.locate(&key)))
-            })
-        };
-        self.request(StoreOperation::Get, READ_MAX, found).await?;
+        self.request(StoreOperation::Get, READ_MAX, self.get_marker(marker)).await?;
         self.is_reached.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    async fn get_marker(&self, marker: u64) -> Result<(), Failure> {
+        let key = self.marker_key(marker);
+        self.store.get(&key).await?.map(drop).ok_or_else(|| {
+            let text = "is missing: check that the store is mounted, and that all nodes name the same one; a new store \
+                        needs all files of the old one";
+            Failure::new(Code::ColdStore, format!("its marker {} {text}", self.store.locate(&key)))
+        })
     }
 
     /// Writes a marker. Never creates the root of the store, which may be the place of a mount that has failed.
@@ -152,13 +153,20 @@ impl ColdStore {
         range: Range<u64>,
     ) -> Result<Bytes, Failure> {
         let (key, wanted) = (self.key(shard, object), range.end - range.start);
-        let problem = match self.request(StoreOperation::Get, READ_MAX, self.store.get_range(&key, range)).await? {
+        // Both in one request, or a miss in a folder that is not mounted would count as a success of the store.
+        let found = async {
+            match self.store.get_range(&key, range).await? {
+                None => self.get_marker(marker).await.map(|()| None),
+                found => Ok(found),
+            }
+        };
+        let problem = match self.request(StoreOperation::Get, READ_MAX, found).await? {
             Some(bytes) if bytes.len() as u64 == wanted => {
                 self.metrics.transferred(StoreOperation::Get, wanted);
                 return Ok(bytes);
             }
             Some(_) => "is cut short",
-            None => self.find_marker(marker).await.map(|()| "is missing")?,
+            None => "is missing",
         };
         Err(self.bad_object(shard, object, problem))
     }
