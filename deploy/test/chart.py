@@ -31,7 +31,7 @@ def main() -> None:
         lose_first_node(kubelet, manifests)
         replace_first_node(kubelet, manifests)
         add_node(kubelet, manifests)
-        podman.run("rm", "--all", "--force", "--time", "0")
+        podman.remove_containers()
         install_two_regions(kubelet)
 
 

@@ -53,7 +53,7 @@ class Host:
         finally:
             stop.set()
             thread.join()
-            self.kubelet.podman.run("rm", "--all", "--force", "--time", "0")
+            self.kubelet.podman.remove_containers()
 
     def follow(self, stop: threading.Event) -> None:
         while not stop.wait(0.5):

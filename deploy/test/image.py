@@ -12,7 +12,8 @@ import urllib.request
 
 from podman import IMAGE, Podman
 
-SIZE_MAX = 70_000_000
+# About half of it is the engine of SQL.
+SIZE_MAX = 165_000_000
 READY_MAX_S = 30
 NETWORK = "image"
 LINE = b"weather,city=oslo temperature=3.5 1700000000000000000"

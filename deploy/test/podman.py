@@ -96,6 +96,12 @@ class Podman:
             sys.exit(f"podman {' '.join(args[:3])} ended with {done.returncode}: {done.stderr[-2000:]}")
         return done.stdout.strip()
 
+    def remove_containers(self) -> None:
+        """Kills and removes all containers. Podman fails on one that ends at that moment, so this tries twice."""
+        command = ["rm", "--all", "--force", "--time", "0"]
+        if self.try_run(*command).returncode:
+            self.run(*command)
+
     def build_image(self, tag: str = IMAGE) -> None:
         """Builds the image from `deploy/Dockerfile`, with the binary that MERIDIAN_BIN names and its neighbour."""
         binary = Path(os.environ.get("MERIDIAN_BIN", ROOT / "target/release/meridian")).resolve()
