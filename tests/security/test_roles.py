@@ -41,6 +41,7 @@ ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
 SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
 SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}, "RuleStore": {"r1"}, "Prometheus": set()}
 SERVICES |= {"TaskStore": {"r1"}, "Tasks": set(), "ColdTier": {"r1"}}
+SERVICES["ColdTier/UseMarker"] = set()
 # The least token for each method of `Prometheus` at a router, and a message that names the database `a`.
 PROMETHEUS = {"WriteSamples": ("write", protobuf("a", SNAPPY)), "ListRules": ("read", protobuf("a"))}
 PROMETHEUS |= {"LoadRules": ("root", protobuf("a")), "DropRules": ("root", protobuf("a", "absent.yml"))}
