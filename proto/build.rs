@@ -1,6 +1,6 @@
 //! Generates the wire types from `meridian/v1/*.proto` without an installed protoc.
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 14] = [
     "meridian/v1/types.proto",
     "meridian/v1/access.proto",
     "meridian/v1/data.proto",
@@ -13,6 +13,8 @@ const FILES: [&str; 12] = [
     "meridian/v1/cold.proto",
     "meridian/v1/prometheus.proto",
     "meridian/v1/tasks.proto",
+    "meridian/v1/operations.proto",
+    "meridian/v1/diagnostics.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -155,6 +155,10 @@ enum Command {
     Changes(testbed::SeedOptions),
     /// Move rows into a cold store that fails, beside late points, deletes, backups and recoveries
     Cold(testbed::SeedOptions),
+    /// Follow a cluster under faults, and restore its points
+    Follow(testbed::SeedOptions),
+    /// Rename, swap, drop and undrop databases under faults
+    Names(testbed::SeedOptions),
     /// Thin samples and evaluate rules, under faults
     Metrics(testbed::SeedOptions),
     /// Run tokens, backups, resizes, churn and the change feed at once, under orderly stops and overlapping faults
@@ -237,6 +241,8 @@ fn main() -> ExitCode {
         Command::Resize(options) => options.run("resize", resize::play, &resize::required()),
         Command::Regions(options) => options.run("regions", regions::play, regions::REQUIRED),
         Command::Cold(options) => options.run("cold", cold::play, cold::REQUIRED),
+        Command::Follow(options) => options.run("follow", backup::follow::play, backup::follow::REQUIRED),
+        Command::Names(options) => options.run("names", backup::names::play, backup::names::REQUIRED),
         Command::Changes(options) => options.run("changes", changes::play, &changes::required()),
         Command::Metrics(options) => options.run("metrics", metrics::play, &metrics::required()),
         Command::Combined(options) => options.with_tls().run("combined", combined::play, &combined::required()),

@@ -67,6 +67,9 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Mutant::MergeWithoutNewer | Mutant::ColdBeatsLocal => command.arg("cold"),
         Mutant::SweepByMajority | Mutant::SweepUnflushed | Mutant::SweepOrphansAtOnce => command.arg("cold"),
         Mutant::SweepPinned | Mutant::SweepOpenJob => command.arg("cold"),
+        Mutant::PointWithoutCatalogue | Mutant::FollowPastResize | Mutant::PointDatedLate => command.arg("follow"),
+        Mutant::UnfencedRename | Mutant::UnfencedDrop | Mutant::UndropWithoutFields => command.arg("names"),
+        Mutant::SwapTwice => command.arg("names"),
         _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };
     command.args(["--seed", &seed.to_string()]);

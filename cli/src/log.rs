@@ -1,6 +1,8 @@
 //! Starts the log of this process. It always goes to stderr, because stdout is for data.
 
 mod limit;
+mod recent; // the last lines, for debug bundles
+pub(crate) mod spans; // the spans of traces
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -8,14 +10,19 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use meridian_commands::GLOBAL;
 use meridian_commands::failure::CliError;
-use meridian_env::{Clock, real};
+use meridian_env::{Clock, LogLine, ProcessLog, SPAN_TARGET, real};
 use parking_lot::Mutex;
 use serde_json::json;
 use tracing::Subscriber;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use crate::log::limit::{Limited, WriteNote};
+use crate::log::recent::RecentLines;
+use crate::log::spans::SpanQueue;
 
 /// Log options of the command line.
 #[derive(Clone, Debug, clap::Args)]
@@ -59,31 +66,57 @@ impl LogArgs {
     }
 
     /// Starts the log. May be called only once.
-    pub(crate) fn start(&self) -> Result<(), CliError> {
-        let filter = self.log.as_deref().unwrap_or_default();
-        let filter = EnvFilter::try_new(filter).map_err(|error| {
+    pub(crate) fn start(&self) -> Result<RunningLog, CliError> {
+        let started_with = self.log.clone().unwrap_or_default();
+        let filter = filter_of(&[&started_with]).map_err(|error| {
             let hint = "use a level, or targets with levels: --log info";
-            CliError::usage(format!("log filter {filter:?}: {error}"), hint)
+            CliError::usage(format!("log filter {started_with:?}: {error}"), hint)
         })?;
-        let colours = std::io::stderr().is_terminal();
-        let subscriber = subscriber(self.log_format, filter, colours, (std::io::stderr, real::clock()));
-        let started = tracing::subscriber::set_global_default(subscriber);
-        started.expect("the log is started once");
-        Ok(())
+        let (filter, reload) = reload::Layer::new(filter);
+        let (recent, spans) = (RecentLines::new(real::clock()), SpanQueue::new(real::clock()));
+        let lines = lines(self.log_format, std::io::stderr().is_terminal(), (std::io::stderr, real::clock()));
+        let subscriber = Registry::default().with(filter).with(lines).with(recent.clone()).with(spans.clone());
+        tracing::subscriber::set_global_default(subscriber).expect("the log is started once");
+        Ok(RunningLog { started_with, reload, recent, spans })
     }
 }
 
-fn subscriber<W>(
-    format: Format,
-    filter: EnvFilter,
-    colours: bool,
-    (writer, clock): (W, Arc<dyn Clock>),
-) -> Box<dyn Subscriber + Send + Sync>
+/// The log of this process.
+#[derive(Clone, Debug)]
+pub(crate) struct RunningLog {
+    /// The filter of the command line.
+    pub(crate) started_with: String,
+    reload: reload::Handle<EnvFilter, Registry>,
+    recent: RecentLines,
+    pub(crate) spans: SpanQueue,
+}
+
+impl ProcessLog for RunningLog {
+    fn override_filter(&self, directives: &str) {
+        match filter_of(&[&self.started_with, directives]) {
+            Ok(filter) => self.reload.reload(filter).expect("the log lives as long as the process"),
+            Err(error) => tracing::warn!(%error, "the override of the log filter is ignored"),
+        }
+    }
+
+    fn recent(&self) -> Vec<LogLine> {
+        self.recent.all()
+    }
+}
+
+/// Makes a filter in which later directives replace earlier ones. The spans of traces always pass.
+fn filter_of(directives: &[&str]) -> Result<EnvFilter, ParseError> {
+    let given = Vec::from_iter(directives.iter().copied().filter(|text| !text.is_empty())).join(",");
+    EnvFilter::try_new(format!("{},{SPAN_TARGET}=info", if given.is_empty() { "error" } else { &given }))
+}
+
+fn lines<S, W>(format: Format, colours: bool, (writer, clock): (W, Arc<dyn Clock>)) -> Box<dyn Layer<S> + Send + Sync>
 where
+    S: Subscriber + for<'a> LookupSpan<'a>,
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     // A line that cannot be written is lost. Reporting that on the same full disk would panic.
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer).log_internal_errors(false);
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer).log_internal_errors(false);
     let places = Mutex::default();
     match format {
         Format::Text => {
@@ -91,7 +124,7 @@ where
                 writeln!(to, "{count} more lines like the next one, of {}, were left out", event.target())
             };
             let limited = |inner| Limited { inner, tell, clock, places };
-            Box::new(lines.with_ansi(colours).map_event_format(limited).finish())
+            Box::new(lines.with_ansi(colours).map_event_format(limited))
         }
         Format::Json => {
             let tell: WriteNote = |to, event, count| {
@@ -100,7 +133,7 @@ where
                 writeln!(to, "{line}")
             };
             let limited = |inner| Limited { inner, tell, clock, places };
-            Box::new(lines.json().flatten_event(true).with_current_span(false).map_event_format(limited).finish())
+            Box::new(lines.json().flatten_event(true).with_current_span(false).map_event_format(limited))
         }
     }
 }
@@ -139,7 +172,7 @@ mod tests {
         let written = Written::default();
         let writer = written.clone();
         let to = (move || writer.clone(), real::clock());
-        let subscriber = subscriber(format, EnvFilter::new("info"), false, to);
+        let subscriber = Registry::default().with(EnvFilter::new("info")).with(lines(format, false, to));
         tracing::subscriber::with_default(subscriber, program);
         let bytes = written.0.lock().clone();
         String::from_utf8(bytes).expect("text")

@@ -30,7 +30,7 @@ use meridian_commands::{ClientCommand, GLOBAL, positive_duration, until_interrup
 use meridian_env::{Env, real};
 use meridian_types::Duration;
 
-use crate::log::LogArgs;
+use crate::log::{LogArgs, RunningLog};
 use crate::serve::settings::{self, Values};
 use crate::serve::{dev, node, router, sizing};
 
@@ -167,7 +167,7 @@ fn start(cli: Cli) -> Result<(), CliError> {
         return Err(args.exec(server.chain(cli.credentials.arguments()).chain(cli.log.arguments())));
     }
     let cli = Cli { log: cli.log.or(cli.command.log_default()), ..cli };
-    cli.log.start()?;
+    let log = cli.log.start()?;
     let mut values = cli.command.settings()?;
     let threads = match &cli.command {
         // A wrong number is reported together with the mistakes in the other settings.
@@ -181,13 +181,13 @@ fn start(cli: Cli) -> Result<(), CliError> {
     #[cfg(feature = "sql")]
     let env = Env { sql_workers: Some(real::workers(sql_worker::ARGUMENT)), ..env };
     env.spawn(allocator::trim(env.clone()));
-    let outcome = runtime.block_on(run(cli, env, values));
+    let outcome = runtime.block_on(run(cli, env, values, log));
     // A thread may still wait for stdin; the end of the process ends it.
     runtime.shutdown_background();
     outcome
 }
 
-async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
+async fn run(cli: Cli, env: Env, values: Values, log: RunningLog) -> Result<(), CliError> {
     let role = cli.command.server_role();
     let address = cli.server.unwrap_or_else(|| role.default_address().to_owned());
     if role == ServerRole::Node && address.contains(',') {
@@ -204,9 +204,9 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
         false => Server::new(env.clone(), address, BearerToken::default(), cli.timeout),
     };
     let outcome = match cli.command {
-        Command::Dev(args) => dev::run(env, args, &cli.log).await,
-        Command::Node(_) => node::run(env, values).await.map_err(about_join),
-        Command::Router(_) => router::run(env, values).await,
+        Command::Dev(args) => dev::run(env, args, &cli.log, log).await,
+        Command::Node(_) => node::run(env, values, log).await.map_err(about_join),
+        Command::Router(_) => router::run(env, values, log).await,
         Command::Client(command) => command.run(env, &server).await,
         Command::Inspect(args) => until_interrupt(inspect::run(env, args)).await,
         Command::Completion(args) => completion::run(&args),

@@ -8,6 +8,7 @@ pub(crate) mod router; // a router
 mod security; // settings of TLS and the audit log
 pub(crate) mod settings; // settings from a file, variables and flags
 pub(crate) mod sizing; // threads and memory
+mod telemetry; // settings of traces and the query log
 
 use std::time::Duration;
 

@@ -320,6 +320,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="MeridianBackupOld", severity="warning", cluster="stopped"}', value: 1}
 
+  - name: a follower has died and its nodes have restarted, another goes on, and a third cluster has none
+    interval: 1m
+    input_series:
+      - {series: 'meridian_last_restore_point_timestamp_seconds{cluster="dead", instance="a"}', values: '0+60x10 0x1600'}
+      - {series: 'meridian_last_restore_point_timestamp_seconds{cluster="alive", instance="b"}', values: '0+60x1610'}
+      - {series: 'meridian_last_restore_point_timestamp_seconds{cluster="never", instance="c"}', values: '0x1610'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 19m}
+      - expr: *firing
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{alertname="MeridianRestorePointOld", severity="warning", cluster="dead"}', value: 1}
+      - {expr: *firing, eval_time: 26h30m}
+
   - name: one node was forgotten in an upgrade
     interval: 5m
     input_series:

@@ -35,7 +35,7 @@ routers:
   service: {type: LoadBalancer, annotations: {example.org/internal: "true"}}
   nodeSelector: {disk: none}
   tolerations: [{key: storage, operator: Exists}]
-backup: {url: "s3://backups/meridian", secret: s3, serviceAccount: backups, caSecret: s3-ca, cpuLimit: 1}
+backup: {url: "s3://backups/meridian", every: 5s, secret: s3, serviceAccount: backups, caSecret: s3-ca, cpuLimit: 1}
 connect: {pipelines: {copy: "[from.changes]"}, secret: brokers, tokenSecret: token, storageClass: slow, podAnnotations: {a: b}}
 log: {filter: meridian_raft=debug}
 networkPolicy: {peers: [10.0.0.0/8]}

@@ -17,7 +17,7 @@ from podman import ROOT, Podman
 # systemd's own scale from 0 to 10, times 10.
 EXPOSURE_MAX = 20
 SYSTEMD = Path("/usr/lib/systemd")
-UNITS = ["meridian-node.service", "meridian-router.service", "meridian-backup.service", "meridian-connect.service"]
+UNITS = [f"meridian-{name}.service" for name in ["node", "router", "backup", "follow", "connect"]]
 SETTINGS = [f"/etc/meridian/{name}" for name in ["backup.env", "connect.env", "node.toml", "router.toml"]]
 CONTENT = {
     **{f"/usr/lib/systemd/system/{unit}": "-rw-r--r-- root/root" for unit in UNITS},
@@ -241,6 +241,12 @@ def check_backups(machine: Machine) -> None:
     machine.run("systemctl enable --now /usr/lib/systemd/system/meridian-backup.timer")
     due = machine.run("systemctl show --property NextElapseUSecRealtime --value meridian-backup.timer")
     expect(re.search(r" (00|06|12|18):00:00 UTC", due) is not None, "its timer is due every six hours", due)
+    points = "meridian backup list /var/lib/meridian-backup --points --json"
+    machine.run("systemctl start meridian-follow")
+    machine.run(f"timeout 60 sh -c 'until {points} | grep --quiet time; do sleep 1; done'")
+    machine.run("systemctl stop meridian-follow")
+    states = machine.run("systemctl show --property ActiveState --value meridian-follow meridian-backup.timer").split()
+    expect(states == ["inactive"] * 2, "meridian-follow stores points in place of the timer, and stops cleanly", states)
 
 
 def check_pipelines(machine: Machine, query: str) -> None:

@@ -90,6 +90,16 @@ class Chart(unittest.TestCase):
             self.assertEqual(container["envFrom"], [{"secretRef": {"name": "s3"}}])
             self.assertEqual(container["resources"]["limits"], {"memory": "2Gi"})
 
+    def test_a_follower_takes_the_place_of_the_schedule(self) -> None:
+        self.assertNotIn("follow", templates(BUCKET))
+        options = (BUCKET, "--set=backup.every=5s,backup.keep=7d,backup.serviceAccount=backups")
+        pods = templates(*options)
+        [follow], [prune] = (pods[part]["spec"].pop("containers") for part in ("follow", "backup"))
+        self.assertEqual(follow["args"], ["backup", "follow", "s3://backups/db", "--every=5s", "--keep=7d"])
+        self.assertEqual({**follow, "name": "prune", "args": prune["args"]}, prune)
+        self.assertEqual(pods["follow"]["spec"]["serviceAccountName"], "backups")
+        self.assertEqual([one["spec"]["suspend"] for one in render(*options) if one["kind"] == "CronJob"], [True])
+
     def test_only_the_nodes_get_the_cold_store_and_its_keys(self) -> None:
         pods = templates("--set=cold.url=az://cold/db,cold.secret=keys,cold.caSecret=ca,cold.cache=1Gi")
         pod = pods.pop("node")["spec"]
@@ -147,6 +157,8 @@ class Chart(unittest.TestCase):
             "backup.url=s3://backups,backup.secret=s3,backup.claim=backups",
             "backup.secret=s3,backup.claim=backups",
             "backup.caSecret=ca",
+            "backup.every=5s",
+            "backup.every=500ms,backup.claim=backups",
             "cold.url=s3://cold",
             "cold.cache=1Ti",
             "backup.serviceAccount=backups,backup.claim=backups",

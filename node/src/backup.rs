@@ -2,6 +2,7 @@
 //! leaves here expires. A node never sees the store of the backups. Why: docs/internals/design/backup.md.
 
 pub(crate) mod cut; // one moment in all shards
+pub(crate) mod holds; // keeps the newest entries for a follower
 pub(crate) mod pins; // keeps files and logs readable
 pub(crate) mod recovery; // starts shards anew from their survivors
 pub(crate) mod survivor; // reads replicas that may have no majority
@@ -24,6 +25,7 @@ const EXPIRE_EVERY: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct BackupState {
     pub(crate) pins: pins::Pins,
+    pub(crate) holds: holds::LogHolds,
     pub(crate) cuts: cut::OpenCuts,
     pub(crate) uploads: uploads::Uploads,
     /// Held while the files of a replica that does not run are opened or changed.
@@ -35,6 +37,7 @@ pub(crate) async fn expire(node: Node) {
     let mut seen = BTreeMap::new();
     loop {
         node.env.clock.sleep(EXPIRE_EVERY).await;
+        holds::release_expired(&node);
         pins::release_expired(&node).await;
         abort_silent_restores(&node, &mut seen).await;
     }

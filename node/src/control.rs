@@ -3,6 +3,7 @@
 pub(crate) mod fences; // dropped measurements and changed default policies, in the shards
 pub(crate) mod leaders; // who should lead, and transfers
 pub(crate) mod members; // members of the groups that this node leads
+pub(crate) mod purge; // ends the grace periods of dropped databases
 pub(crate) mod readers; // readers of the groups that this node leads
 pub(crate) mod reclaim; // takes leadership back after a restart
 pub(crate) mod reconcile; // keeps the node in step with the catalogue

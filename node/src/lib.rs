@@ -32,6 +32,7 @@ mod run;
 mod scan_memory;
 mod serve;
 mod service;
+mod settings; // settings that change while the node runs
 mod storage;
 mod thinning; // flushes, log purges and compactions
 

@@ -29,7 +29,7 @@ use crate::memory::MemoryPressure;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::scan_memory::ScanMemory;
-use crate::service::{Batcher, JobLeases, RuleStatusBoard};
+use crate::service::{AttendingRouters, Batcher, JobLeases, RuleStatusBoard};
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
 #[derive(Clone)]
@@ -80,6 +80,7 @@ pub(crate) struct NodeParts {
     pub(crate) backups: BackupState,
     pub(crate) cold: ColdTier,
     pub(crate) job_leases: JobLeases,
+    pub(crate) routers: AttendingRouters,
     pub(crate) rule_status: parking_lot::Mutex<RuleStatusBoard>,
     /// Longest time partition of a block.
     pub(crate) partition_max: std::time::Duration,
@@ -118,6 +119,7 @@ impl Node {
         let scan_memory = Arc::new(ScanMemory::new(storage.settings.scan_memory_bytes));
         let change_buffers = ChangeBuffers::default();
         let clock = Arc::new(ClusterClock::new(&env, storage.groups.clone(), storage.time));
+        let backups = BackupState::default();
         let collector = NodeCollector {
             groups: storage.groups.clone(),
             meta: meta.clone(),
@@ -130,6 +132,7 @@ impl Node {
             change_buffers: change_buffers.clone(),
             clock: Arc::clone(&env.clock),
             cluster_clock: Arc::clone(&clock),
+            last_point_seconds: Arc::clone(&backups.holds.last_point_seconds),
         };
         let metrics = Arc::new(Metrics::new(collector));
         Self(Arc::new(NodeParts {
@@ -156,8 +159,9 @@ impl Node {
             usage: Arc::default(),
             silence: Arc::default(),
             raft: storage.groups.clone(),
-            backups: BackupState::default(),
+            backups,
             job_leases: JobLeases::default(),
+            routers: AttendingRouters::default(),
             rule_status: <_>::default(),
             partition_max: storage.settings.partition_max,
             halted: Sender::new(None),

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::clock::StoredTime;
 use crate::config::{Addresses, Config};
-use crate::control::{fences, leaders, reclaim, reconcile, resize, series, steer};
+use crate::control::{fences, leaders, purge, reclaim, reconcile, resize, series, steer};
 use crate::disk::{DiskMonitor, fit_to_volume};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
 use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
@@ -24,7 +24,9 @@ use crate::meta::Meta;
 use crate::node::{Node, Storage};
 use crate::probe::ReplicaProbe;
 use crate::service::{InitRequest, NodeService, Phase};
-use crate::{backup, cold, compare, cutoffs, drain, forgetting, generation, http, retention, serve, storage, thinning};
+use crate::{
+    backup, cold, compare, cutoffs, drain, forgetting, generation, http, retention, serve, settings, storage, thinning,
+};
 
 /// Longest time for telling peers that the node is gone.
 const STOP_SERVICES_MAX: Duration = Duration::from_millis(300);
@@ -165,6 +167,8 @@ fn spawn_background_tasks(
     services.spawn(leaders::run(node.clone(), groups.clone(), service.clone()));
     services.spawn(steer::run(node.clone(), groups.clone()));
     services.spawn(fences::run(node.clone()));
+    services.spawn(purge::run(node.clone()));
+    services.spawn(settings::follow(node.clone(), config.storage.snapshot_bytes_per_second));
     services.spawn(backup::expire(node.clone()));
     services.spawn(series::run(node.clone()));
     services.spawn(resize::run(node.clone()));

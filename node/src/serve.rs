@@ -7,6 +7,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use meridian_env::{Env, GuardLayer, Listener, deadline, incoming};
 use meridian_proto::v1::cold_tier_server::ColdTierServer;
+use meridian_proto::v1::operations_server::OperationsServer;
+use meridian_proto::v1::relay_server::RelayServer;
 use meridian_proto::{DESCRIPTORS, HEALTH_DISK};
 use meridian_raft::Groups;
 use meridian_types::{CertificateRole, limits};
@@ -70,6 +72,8 @@ pub(crate) async fn data(listener: Box<dyn Listener>, service: NodeService, mut 
         .add_service(service.admin_server())
         .add_service(service.backups_server())
         .add_service(ColdTierServer::new(service.clone()))
+        .add_service(OperationsServer::new(service.clone()).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
+        .add_service(RelayServer::new(service.clone()).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
         .add_service(service.continuous_queries_server())
         .add_service(service.rule_store_server())
         .add_service(service.task_store_server())

@@ -24,6 +24,7 @@ use self::write::{delete, propose, seal, series_limit};
 
 pub(crate) use admin::continuous::JobLeases;
 pub(crate) use admin::moves::request as step_request;
+pub(crate) use admin::relay::AttendingRouters;
 pub(crate) use admin::rule_store::RuleStatusBoard;
 pub(crate) use admin::upgrade::RequiredVersion;
 pub(crate) use convert::nodes as node_list;

@@ -1,6 +1,6 @@
 //! Conversions of tokens and of the limits of databases between wire messages and domain types.
 
-use meridian_types::{Authentication, DatabaseLimits, Roles, Timestamp, Token, TokenHash};
+use meridian_types::{Authentication, ClusterRoles, DatabaseLimits, Roles, Timestamp, Token, TokenHash};
 
 use crate::{ConvertError, v1};
 
@@ -35,14 +35,16 @@ pub fn limits_from_wire(limits: v1::DatabaseLimits) -> (String, DatabaseLimits) 
 impl From<Roles> for v1::Roles {
     fn from(roles: Roles) -> Self {
         let [read, write, delete] = [roles.read, roles.write, roles.delete].map(Vec::from_iter);
-        Self { admin: roles.is_admin, read, write, delete }
+        let ClusterRoles { backup, monitor } = roles.cluster;
+        Self { admin: roles.is_admin, read, write, delete, backup, monitor }
     }
 }
 
 impl From<v1::Roles> for Roles {
     fn from(roles: v1::Roles) -> Self {
         let [read, write, delete] = [roles.read, roles.write, roles.delete].map(<_>::from_iter);
-        Self { is_admin: roles.admin, read, write, delete }
+        let cluster = ClusterRoles { backup: roles.backup, monitor: roles.monitor };
+        Self { is_admin: roles.admin, read, write, delete, cluster }
     }
 }
 

@@ -7,6 +7,7 @@ mod changed_rows; // a message that leaves a part encoded
 mod continuous;
 mod convert;
 mod metric_settings;
+mod operations;
 mod policies;
 mod reads;
 mod status;
@@ -35,6 +36,7 @@ pub use access::{limits_from_wire, limits_to_wire, token_hash, token_to_wire};
 pub use answer::ResultRow;
 pub use convert::{ConvertError, request_id};
 pub use metric_settings::{metric_settings_from_wire, metric_settings_to_wire, thinning_from_wire, thinning_to_wire};
+pub use operations::{overrides_from_wire, overrides_to_wire};
 pub use policies::{policies_from_wire, policies_to_wire};
 pub use reads::{attach, attached};
 pub use status::{exit_code, failure_of, http_status, leader_of, status_naming_leader, status_of};

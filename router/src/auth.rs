@@ -14,13 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::{Cluster, Map};
-use meridian_env::{AuditEvent, Context, Env, Plaintext, Rng, Trace};
+use meridian_env::{AuditEvent, Context, Env, Plaintext, Rng, Trace, TraceSpan, trace_span};
 use meridian_types::{Access, Code, Failure, Kind, Policies, Roles, Token, Witness, split_policy};
+use tracing::field::Empty;
 
 use self::confirm::TokenConfirmation;
 use self::unsecured::UnsecuredClients;
 use crate::clip::clip;
-use crate::config::Config;
+use crate::config::LiveConfig;
 use crate::consistency::RequestConsistency;
 use crate::lookup::first_map;
 use crate::metrics::{Metrics, outcome_of};
@@ -36,7 +37,7 @@ const EVERYTHING: &Roles = &Roles::ADMIN;
 #[derive(Debug)]
 pub(crate) struct Authorizer {
     env: Env,
-    config: Arc<Config>,
+    config: Arc<LiveConfig>,
     cluster: Cluster,
     metrics: Arc<Metrics>,
     confirmation: TokenConfirmation,
@@ -56,6 +57,12 @@ pub(crate) enum Requirement {
     AnyRole,
     /// This role on some database.
     Role(Access),
+    /// The role to create backups.
+    Backup,
+    /// The role to see the status.
+    Monitor,
+    /// Either of these, since a backup begins with a look at the status.
+    Status,
     /// An admin token or certificate.
     Admin,
     /// Like `Admin`, for a request that is refused anyway, and so need not wait for the catalogue.
@@ -65,7 +72,12 @@ pub(crate) enum Requirement {
 impl Requirement {
     /// True if such a request by HTTP counts as a change, which a browser may not send for another site.
     fn is_change(self) -> bool {
-        matches!(self, Self::Admin | Self::Role(Access::Write | Access::Delete))
+        self.is_for_operators() || matches!(self, Self::Role(Access::Write | Access::Delete))
+    }
+
+    /// True if such a request looks up no database, so that nothing else would wait for the tokens to be known.
+    fn is_for_operators(self) -> bool {
+        matches!(self, Self::Admin | Self::Backup | Self::Monitor | Self::Status)
     }
 }
 
@@ -77,6 +89,8 @@ pub(crate) struct RequestContext {
     /// Handle for the reads of this request, which obeys its bound and its session.
     pub(crate) cluster: Cluster,
     pub(crate) consistency: Option<Arc<RequestConsistency>>,
+    /// The span of the whole request. It is exported only if a service [names](RequestContext::name_span) it.
+    pub(crate) span: TraceSpan,
 }
 
 impl Deref for RequestContext {
@@ -93,6 +107,13 @@ impl RequestContext {
         let mut changed = self.clone();
         changed.context.deadline = deadline;
         changed
+    }
+
+    /// Says what kind of request this is, for its trace.
+    pub(crate) fn name_span(&self, name: &'static str, endpoint: &'static str, database: &str) {
+        self.span.record("otel.name", name);
+        self.span.record("endpoint", endpoint);
+        self.span.record("db.namespace", clip(database, 100));
     }
 
     /// Puts the request under a bound or into a session.
@@ -118,11 +139,23 @@ impl Authorizer {
 
     /// Makes the context of a request that arrives now. It joins the trace of the caller, or begins a new one.
     pub(crate) fn context(&self, caller: Arc<Caller>, timeout: Duration, traceparent: Option<&str>) -> RequestContext {
-        let trace = traceparent.and_then(Trace::named).unwrap_or_else(|| Trace::new(&self.traces));
+        let ratio = if self.env.telemetry.exports_spans { self.config.trace_ratio() } else { 0.0 };
+        let trace = traceparent.and_then(Trace::named).unwrap_or_else(|| Trace::sampled_at(&self.traces, ratio));
+        let span = trace_span!(
+            &self.env,
+            Some(&trace),
+            "",
+            otel.kind = "server",
+            otel.name = Empty,
+            endpoint = Empty,
+            db.namespace = Empty,
+            db.query.text = Empty,
+        );
+        let trace = span.trace().cloned().unwrap_or(trace);
         let principal = Arc::clone(&caller.peer.address);
         let context = Context { principal, deadline: self.env.clock.now() + timeout, trace: Some(trace) };
         let consistency = caller.consistency.clone();
-        RequestContext { context, caller, cluster: self.cluster.clone(), consistency: None }
+        RequestContext { context, caller, cluster: self.cluster.clone(), consistency: None, span }
             .with_consistency(consistency)
     }
 
@@ -159,7 +192,7 @@ impl Authorizer {
         }
         let mut map = self.cluster.map();
         // Only the map tells if authentication is on. Other requests wait for it when they look up a database.
-        if map.version == 0 && (requirement == Requirement::Admin || caller.token.is_some()) {
+        if map.version == 0 && (requirement.is_for_operators() || caller.token.is_some()) {
             map = Box::pin(first_map(&self.cluster, &self.config, wait)).await?;
         }
         let is_unknown = caller.token.is_some_and(|hash| !map.authentication().tokens.contains_key(&hash));
@@ -173,6 +206,10 @@ impl Authorizer {
             Requirement::Nothing | Requirement::Public | Requirement::AnyRole => Ok(()),
             Requirement::Role(access) if !roles.databases(access).is_empty() => Ok(()),
             Requirement::Role(access) => Err(self.forbidden(caller, &map, &format!("--{}", access.name()))),
+            Requirement::Backup | Requirement::Status if roles.cluster.backup => Ok(()),
+            Requirement::Monitor | Requirement::Status if roles.cluster.monitor => Ok(()),
+            Requirement::Backup => Err(self.forbidden(caller, &map, "--admin or --backup")),
+            Requirement::Monitor | Requirement::Status => Err(self.forbidden(caller, &map, "--admin or --monitor")),
             Requirement::Admin | Requirement::Unserved => Err(self.forbidden(caller, &map, "--admin")),
         }
     }

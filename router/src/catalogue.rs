@@ -2,12 +2,13 @@
 //! already, and is written to the audit log.
 
 mod continuous; // creates, drops and reads continuous queries
+mod names; // renames and undrops
 mod policies; // changes of retention policies
 mod query_databases; // the stored databases of a continuous query, pure
 
 use std::sync::Arc;
 
-use meridian_client::{Cluster, Database};
+use meridian_client::{Cluster, Database, Map};
 use meridian_env::Env;
 use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, thinning_from_wire, v1};
 use meridian_types::{ClusterVersion, Duration, Failure, Timestamp};
@@ -47,7 +48,7 @@ impl CatalogueService {
         Ok(v1::ListDatabasesReply {
             cluster: map.cluster.clone(),
             metric_settings: metric_settings.map(metric_settings_to_wire).collect(),
-            databases: databases.map(|database| database_to_proto(database, map.cold_after(database.id))).collect(),
+            databases: databases.map(|database| database_to_proto(database, map)).collect(),
             policies,
             limits: limits.map(|(database, limits)| limits_to_wire(database, *limits)).collect(),
         })
@@ -118,7 +119,7 @@ impl CatalogueService {
     }
 }
 
-fn database_to_proto(database: &Database, cold_after: i64) -> v1::Database {
+fn database_to_proto(database: &Database, map: &Map) -> v1::Database {
     v1::Database {
         id: database.id.0,
         name: database.name.clone(),
@@ -128,6 +129,7 @@ fn database_to_proto(database: &Database, cold_after: i64) -> v1::Database {
         future: database.future.nanos(),
         kept_from: (database.kept_from > Timestamp::MIN).then(|| database.kept_from.nanos()),
         placement: database.placement.clone(),
-        cold_after,
+        cold_after: map.cold_after(database.id),
+        drop_grace: map.drop_grace(database.id),
     }
 }

@@ -23,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use self::position::FeedStart;
 use self::run::FeedRun;
 use crate::auth::{Authorizer, RequestContext};
-use crate::config::Config;
+use crate::config::LiveConfig;
 use crate::metrics::{Metrics, outcome_of};
 use crate::panics::PanicCatcher;
 use crate::process::{Process, Shutdown};
@@ -38,7 +38,7 @@ pub(crate) type EventStream = BoxStream<'static, Result<v1::ChangeEvent, Failure
 #[derive(Debug)]
 pub(crate) struct ChangeFeed {
     env: Env,
-    config: Arc<Config>,
+    config: Arc<LiveConfig>,
     cluster: Cluster,
     metrics: Arc<Metrics>,
     panics: PanicCatcher,

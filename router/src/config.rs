@@ -1,10 +1,14 @@
 //! The settings of a router, and their defaults.
 
+mod live; // with the overrides that change while it runs
+
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub(crate) use self::live::LiveConfig;
+
 /// Settings of a router. Wide because each is a key of its file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Config {
     /// Address for HTTP, as `host:port`. Port 0 chooses a free one.
     pub http: String,
@@ -30,6 +34,10 @@ pub struct Config {
     pub request_timeout: Duration,
     /// Longest time of a query, without the waits for its client. A gRPC client may set another.
     pub query_timeout: Duration,
+    /// Time from which a query is in the query log, even if it succeeds.
+    pub slow_query_threshold: Duration,
+    /// Share of the requests without a `traceparent` that are traced, if the process exports spans.
+    pub trace_ratio: f64,
     /// Memory that the queries in all languages may hold together.
     pub query_memory_bytes: u64,
     /// Memory that the router may use. It sizes the cache of series and the budget for writes in progress.
@@ -79,6 +87,8 @@ impl Default for Config {
             otlp_grpc_bytes: 64 << 20,
             request_timeout: Duration::from_secs(10),
             query_timeout: Duration::from_mins(1),
+            slow_query_threshold: Duration::from_secs(1),
+            trace_ratio: 0.01,
             query_memory_bytes: 512 << 20,
             memory_limit_bytes: 4 << 30,
             refuses_anonymous: false,

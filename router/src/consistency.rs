@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use request::RequestedSession;
 use token::{SessionToken, TokenCoverage};
 
-use crate::config::Config;
+use crate::config::LiveConfig;
 use crate::lookup::first_map;
 
 pub(crate) use request::ConsistencyRequest;
@@ -56,7 +56,7 @@ pub(crate) struct ConsistencyReport {
 /// Checks the token of a request before anything is read or changed. Afterwards the map is as new as the token.
 pub(crate) async fn admit_consistency(
     cluster: &Cluster,
-    config: &Config,
+    config: &LiveConfig,
     request: ConsistencyRequest,
     kind: RequestKind,
 ) -> Result<Option<Arc<RequestConsistency>>, Failure> {
@@ -77,12 +77,12 @@ pub(crate) async fn admit_consistency(
 
 async fn resume_session(
     cluster: &Cluster,
-    config: &Config,
+    config: &LiveConfig,
     session: RequestedSession,
     kind: RequestKind,
 ) -> Result<SessionToken, Failure> {
-    let context = Context::own(cluster.clock().now() + config.request_timeout);
-    let map = first_map(cluster, config, config.request_timeout).await?;
+    let context = Context::own(cluster.clock().now() + config.request_timeout());
+    let map = first_map(cluster, config, config.request_timeout()).await?;
     let RequestedSession::Continued(mut token) = session else { return Ok(SessionToken::new(&map.cluster)) };
     token.check_cluster(&map.cluster)?;
     // The watch needs no leader, but only the leader can tell that a version does not exist.
@@ -100,7 +100,7 @@ async fn resume_session(
 }
 
 /// Warns once if no node is in the router's region. That is no error, because one may join later.
-pub(crate) async fn warn_of_unknown_region(cluster: &Cluster, config: &Config) -> Infallible {
+pub(crate) async fn warn_of_unknown_region(cluster: &Cluster, config: &LiveConfig) -> Infallible {
     if let Some(region) = &config.region {
         while !cluster.map().is_formed() {
             cluster.clock().sleep(Duration::from_secs(1)).await;

@@ -16,7 +16,7 @@ use meridian_env::Env;
 use meridian_proto::v1::JobKind;
 
 use crate::auth::Authorizer;
-use crate::config::Config;
+use crate::config::LiveConfig;
 use crate::jobs::{Job, LeaderClock};
 use crate::metrics::Metrics;
 use crate::process::Process;
@@ -26,7 +26,7 @@ use crate::query::QueryService;
 #[derive(Debug)]
 pub(crate) struct ContinuousQueries {
     env: Env,
-    config: Arc<Config>,
+    config: Arc<LiveConfig>,
     cluster: Cluster,
     metrics: Arc<Metrics>,
     auth: Arc<Authorizer>,

@@ -19,6 +19,7 @@ mod catalogue; // changes of databases, policies and continuous queries
 mod changes; // the change feed
 mod continuous; // runs continuous queries
 mod delete; // deletes, in all shards
+mod diagnostics; // the query logs and reports of all processes
 mod query; // queries
 mod ready; // readiness check
 mod rules; // recording and alerting rules
@@ -168,7 +169,7 @@ async fn serve(
 ) -> Result<ServingEnd, RunError> {
     let (stop_sender, stopping) = watch::channel(false);
     let process = Process::new(env.clone(), config.clone(), cluster.clone(), stopping);
-    let services = Arc::new(Services::new(process, Arc::clone(alerts)));
+    let services = Arc::new(Services::new(process, Arc::clone(alerts), &grpc.local_addr()));
     let continuous = ContinuousQueries::new(&services, Arc::clone(&services.auth), Arc::clone(&services.queries));
     let http = http::serve(Arc::clone(&services), http).map_err(RunError::Http);
     let grpc = grpc::serve(Arc::clone(&services), grpc).map_err(RunError::Grpc);
@@ -178,7 +179,10 @@ async fn serve(
             biased;
             served = async { tokio::try_join!(http, grpc, postgres) } => served.map(|_| ServingEnd::Stopped),
             never = services.auth.keep_tokens_current() => match never {},
-            never = consistency::warn_of_unknown_region(cluster, config) => match never {},
+            never = consistency::warn_of_unknown_region(cluster, &services.config) => match never {},
+            never = services.config.follow(&services.env, cluster) => match never {},
+            never = services.diagnostics.attend_nodes() => match never {},
+            never = services.queries.log.append_to_file() => match never {},
             never = jobs::run(&services, continuous) => match never {},
             never = jobs::run(&services, Arc::clone(&services.rules)) => match never {},
             never = jobs::run(&services, Arc::clone(&services.tasks)) => match never {},
@@ -198,7 +202,7 @@ async fn serve(
         }
     }
     stop_sender.send_replace(true);
-    match deadline(&*env.clock, env.clock.now() + config.request_timeout, serving).await {
+    match deadline(&*env.clock, env.clock.now() + services.config.request_timeout(), serving).await {
         Ok(ended) => ended,
         Err(_) => {
             tracing::warn!(

@@ -6,7 +6,7 @@ use meridian_client::Cluster;
 use meridian_env::Env;
 use tokio::sync::watch;
 
-use crate::config::Config;
+use crate::config::{Config, LiveConfig};
 use crate::metrics::Metrics;
 use crate::panics::PanicCatcher;
 
@@ -14,7 +14,7 @@ use crate::panics::PanicCatcher;
 #[derive(Clone, Debug)]
 pub(crate) struct Process {
     pub(crate) env: Env,
-    pub(crate) config: Arc<Config>,
+    pub(crate) config: Arc<LiveConfig>,
     pub(crate) cluster: Cluster,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) panics: PanicCatcher,
@@ -34,7 +34,7 @@ impl Process {
         let env = Env { clock: cluster.clock(), ..env };
         let metrics = Arc::new(Metrics::default());
         let panics = PanicCatcher::new(&env, metrics.panics.clone());
-        Self { env, config: Arc::new(config), cluster, metrics, panics, shutdown: Shutdown(stopping) }
+        Self { env, config: Arc::new(LiveConfig::new(config)), cluster, metrics, panics, shutdown: Shutdown(stopping) }
     }
 }
 

@@ -11,6 +11,7 @@ mod checked_map; // the newest map, asked for while the query runs
 mod count; // count of the rows of a delete
 mod distinct_names; // counts of names in bounded memory
 mod listing; // lists of tags, values and series
+mod log; // slow and failed queries
 mod merged; // merge of the batches of all nodes
 mod schema; // measurements, fields and tags
 mod select; // queries as messages
@@ -20,13 +21,14 @@ mod text; // queries as text, in a language
 use std::borrow::Borrow;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::FusedFuture;
 use futures::{FutureExt, StreamExt};
 use meridian_client::{Cluster, Database, Map, Scan};
-use meridian_env::{Class, Env, deadline, run};
+use meridian_env::{Class, Env, TraceSpan, deadline, run, trace_span};
 use meridian_language::{MemoryPool, QueryHandle};
 use meridian_query::Plan;
 use meridian_types::{Access, Code, Failure, Kind, TimeRange};
@@ -45,12 +47,14 @@ use crate::write::WritePath;
 use admission::{QueryAdmission, QueryTicket};
 use answer_channel::{AnswerSender, answer_channel};
 use checked_map::CheckedMap;
+use log::{QueryLog, QueryUsage};
 use shard_pruning::shards_to_ask;
 use text::SqlWorkers;
 
 pub(crate) use admission::QuerySummary;
 pub(crate) use answer_channel::AnswerStream;
 pub(crate) use cardinality::{CardinalityQuery, CardinalityReport};
+pub(crate) use log::keep_first_queries;
 pub(crate) use text::{InternalOutcome, InternalQuery, SqlAnswer, SqlPart, TextQuery, TextReply};
 
 /// Parts that wait for a slow client. The rest of the answer is not computed yet.
@@ -76,6 +80,7 @@ pub(crate) struct QueryService {
     writes: Arc<WritePath>,
     deletes: Arc<DeletePath>,
     pub(crate) admission: QueryAdmission,
+    pub(crate) log: QueryLog,
     pub(crate) sql_workers: SqlWorkers,
     /// Memory of the queries in all languages.
     pub(crate) memory: Arc<MemoryPool>,
@@ -117,6 +122,7 @@ impl QueryService {
             writes,
             deletes,
             admission,
+            log: QueryLog::new(process),
             sql_workers,
             memory,
             slots,
@@ -161,6 +167,7 @@ impl QueryService {
     ) {
         let mut in_flight = self.metrics.begin(summary.endpoint);
         let started = self.env.clock.now();
+        let observed = self.log.observe(&context, &summary);
         let consistency = context.consistency.clone();
         if let Some(consistency) = &consistency {
             consistency.set_reading(true);
@@ -168,7 +175,7 @@ impl QueryService {
         let outcome = match self.admission.admit(summary.by(&context.caller), context.deadline).await {
             Ok(ticket) => {
                 // Caught here, a panic ends the answer as any other failure does, in the format of its language.
-                let supervised = QueryDriver::new(&self, context, &ticket, &sender).supervise(&query);
+                let supervised = QueryDriver::new(&self, context, &ticket, &sender, &observed.usage).supervise(&query);
                 self.panics.catch(supervised).await.flatten()
             }
             Err(failure) => Err(failure),
@@ -185,6 +192,11 @@ impl QueryService {
                 tracing::info!(code = %failure.code, why = failure.message, "refused");
             }
         }
+        if outcome.is_ok() || !sender.is_client_gone() {
+            observed.outcome.get_or_init(|| outcome.clone());
+        }
+        // Before the answer ends, so that its client finds it in the log.
+        drop(observed);
         sender.finish(outcome);
         self.metrics.query_took(self.env.clock.now() - started);
     }
@@ -196,6 +208,7 @@ struct QueryDriver<'a, T> {
     context: RequestContext,
     ticket: &'a QueryTicket<'a>,
     parts: &'a AnswerSender<T>,
+    usage: &'a QueryUsage,
     map: CheckedMap<'a>,
     /// Slots of the databases that have a limit on queries.
     slots: Vec<QuerySlot>,
@@ -216,6 +229,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         context: RequestContext,
         ticket: &'a QueryTicket<'a>,
         parts: &'a AnswerSender<T>,
+        usage: &'a QueryUsage,
     ) -> Self {
         Self {
             map: CheckedMap::at_hand(&service.panics, &context),
@@ -229,6 +243,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
             context,
             ticket,
             parts,
+            usage,
         }
     }
 
@@ -260,6 +275,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
                 return outcome;
             }
             let lacked_memory = self.handle.was_refused();
+            self.note_memory();
             self.handle = QueryHandle::new(Arc::clone(&self.service.memory));
             // An answer without parts, and a failure, may come of an old map as well.
             if std::mem::take(&mut self.was_old) || self.needs_newest_map && !self.map.is_newest().await? {
@@ -293,6 +309,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
 
     /// Returns a stored database that the query reads, if the caller has one of these roles and its limit allows that.
     fn database(&mut self, map: &Map, name: &str, any_of: &[Access]) -> Result<Arc<Database>, Failure> {
+        self.usage.note_database(map, name);
         self.service.auth.authorize(&self.context.caller, any_of, map, name)?;
         let database = database_in(map, name)?;
         self.service.slots.admit_query(map, name, &mut self.slots)?;
@@ -323,7 +340,10 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         } else {
             cluster.scan(&self.context(), &shards, database.id, &plan).await?
         };
-        scans.iter_mut().for_each(Scan::lift_deadline);
+        for scan in &mut scans {
+            scan.lift_deadline();
+            scan.count_bytes_in(&self.usage.bytes_read);
+        }
         Ok(scans)
     }
 
@@ -353,8 +373,26 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     }
 }
 
+impl<T> QueryDriver<'_, T> {
+    /// Counts rows or series that the shards have sent.
+    fn note_rows(&self, count: u64) {
+        self.service.metrics.rows_read.inc_by(count);
+        self.usage.rows_read.fetch_add(count, Ordering::Relaxed);
+    }
+
+    fn note_memory(&self) {
+        self.usage.peak_memory_bytes.fetch_max(self.handle.peak_bytes(), Ordering::Relaxed);
+    }
+
+    /// Begins the span in which the query is parsed and planned.
+    fn trace_parsing(&self) -> TraceSpan {
+        trace_span!(&self.service.env, self.context.span.trace(), "parse")
+    }
+}
+
 impl<T> Drop for QueryDriver<'_, T> {
     fn drop(&mut self) {
+        self.note_memory();
         // A job of the query may still run on another thread.
         self.handle.stop();
     }

@@ -7,6 +7,7 @@ use crate::auth::Authorizer;
 use crate::catalogue::CatalogueService;
 use crate::changes::ChangeFeed;
 use crate::delete::DeletePath;
+use crate::diagnostics::Diagnostics;
 use crate::process::Process;
 use crate::query::QueryService;
 use crate::ready::Readiness;
@@ -28,10 +29,11 @@ pub(crate) struct Services {
     pub(crate) rules: Arc<RuleService>,
     pub(crate) tasks: Arc<TaskService>,
     pub(crate) readiness: Readiness,
+    pub(crate) diagnostics: Diagnostics,
 }
 
 impl Services {
-    pub(crate) fn new(process: Process, alertmanagers: Arc<AlertmanagerClient>) -> Self {
+    pub(crate) fn new(process: Process, alertmanagers: Arc<AlertmanagerClient>, grpc: &str) -> Self {
         let auth = Arc::new(Authorizer::new(&process));
         let catalogue = Arc::new(CatalogueService::new(&process, &auth));
         let tags = Arc::new(TagChecker::new(process.cluster.clone()));
@@ -41,7 +43,8 @@ impl Services {
         let feed = Arc::new(ChangeFeed::new(&process, &auth));
         let rules = Arc::new(RuleService::new(&process, &auth, &queries, &writes, alertmanagers));
         let (tasks, readiness) = (Arc::new(TaskService::new(&process, &auth, &queries)), Readiness::new(&process));
-        Self { process, auth, catalogue, writes, deletes, queries, feed, rules, tasks, readiness }
+        let diagnostics = Diagnostics::new(&process, &auth, &queries, grpc);
+        Self { process, auth, catalogue, writes, deletes, queries, feed, rules, tasks, readiness, diagnostics }
     }
 }
 

@@ -6,7 +6,7 @@ ALL_TIME = '{"start": "1970-01-01T00:00:00Z", "stop": "1970-01-01T00:00:00Z"}'
 # The least token that is served, a query string and a body. `other` has all roles but admin, on another database.
 ROUTES = {
     **{("GET", path): ("", "", "") for path in ["/health", "/metrics", "/ping", "/ready"]},
-    ("GET", "/api/status"): ("root", "", ""),
+    ("GET", "/api/status"): ("monitor", "", ""),
     ("GET", "/api/databases"): ("other", "", ""),
     ("GET", "/api/cardinality"): ("read", "?db=a", ""),
     ("GET", "/api/changes"): ("read", "?db=a&follow=false", ""),

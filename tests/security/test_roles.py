@@ -41,7 +41,15 @@ ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
 SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
 SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}, "RuleStore": {"r1"}, "Prometheus": set()}
 SERVICES |= {"TaskStore": {"r1"}, "Tasks": set(), "ColdTier": {"r1"}}
-SERVICES["ColdTier/UseMarker"] = set()
+SERVICES |= {"ColdTier/UseMarker": set(), "Operations": {"r1"}, "Relay": {"r1"}, "Diagnostics": set()}
+# The methods that tokens with a role on the cluster may call at a router.
+BACKUP = "ReadCatalogue PinReplica KeepPins BeginCut ConfirmCut ReadLog HoldLogs ReadTail ReadFile RecordBackup"
+MONITOR = "ClusterStatus ListMoves PlanMoves ExplainShard ListPlacements"
+CLUSTER_ROLES = {
+    "backup": {"Admin/ClusterStatus", "ColdTier/ReadObject", *(f"Backups/{name}" for name in BACKUP.split())},
+    "monitor": {"Operations/ListSettings", *(f"Admin/{name}" for name in MONITOR.split())},
+}
+TOKENS = {"read", "write", "delete", "other", *CLUSTER_ROLES}
 # The least token for each method of `Prometheus` at a router, and a message that names the database `a`.
 PROMETHEUS = {"WriteSamples": ("write", protobuf("a", SNAPPY)), "ListRules": ("read", protobuf("a"))}
 PROMETHEUS |= {"LoadRules": ("root", protobuf("a")), "DropRules": ("root", protobuf("a", "absent.yml"))}
@@ -49,7 +57,7 @@ PROMETHEUS |= {"LoadRules": ("root", protobuf("a")), "DropRules": ("root", proto
 ENABLED = b"\x08\x01"
 # Messages that name n1, directly or in a pin. A router would retry an empty one until the timeout.
 FOR_N1 = dict.fromkeys(["KeepPins", "BeginCut", "ConfirmCut", "UploadFile", "SeedShard"], b"\x08\x01")
-FOR_N1 |= dict.fromkeys(["UseMarker", "RunColdTask"], b"\x08\x01")
+FOR_N1 |= dict.fromkeys(["UseMarker", "RunColdTask", "HoldLogs", "ReadTail"], b"\x08\x01")
 FOR_N1 |= dict.fromkeys(["PinReplica", "ReadLog", "ReadFile", "ReadObject"], b"\x0a\x02\x08\x01")
 
 
@@ -67,6 +75,8 @@ class Roles(unittest.TestCase):
         cluster.influxql("root", "CREATE RETENTION POLICY week ON hidden DURATION 7d REPLICATION 1")
         for role in ["read", "write", "delete"]:
             cluster.create_token(role, f"--{role}", "a")
+        for role in CLUSTER_ROLES:
+            cluster.create_token(role, f"--{role}")
         cluster.create_token("other", "--read", "b", "--write", "b", "--delete", "b")
 
     def tearDown(self):
@@ -99,7 +109,7 @@ class Roles(unittest.TestCase):
                     continue
                 target = path.format(id=ids["doomed" if method == "DELETE" else "a"], database="a", label="x") + query
                 content_type = "application/x-protobuf" if body == SNAPPY else "application/json"
-                weak = {"read", "write", "delete", "other"} - {least}
+                weak = TOKENS - {least}
                 if least == "other":
                     weak = set()
                 elif method == "GET" and path.startswith("/api/v2/buckets/{id}"):
@@ -137,15 +147,18 @@ class Roles(unittest.TestCase):
                 message = data_request(self.messages, name) if service == "Data" else FOR_N1.get(name, b"")
                 message = ENABLED if name == "SetAuthentication" else message
                 least, message = PROMETHEUS[name] if service == "Prometheus" else (least, message)
-                weak = {"read", "write", "delete", "other"} - {least} - ({"delete"} if name == "Count" else set())
+                enough = {least, *(role for role, methods in CLUSTER_ROLES.items() if method in methods)}
+                enough |= {"read", "other"} if name == "ReadQueryLog" else set()
+                weak = TOKENS - enough - ({"delete"} if name == "Count" else set())
                 if method in ("Admin/ListDatabases", "Tasks/ListTasks"):
-                    least, weak = "other", set()
+                    enough, weak = {"other"}, set()
                 for token in ["", "wrong"]:
                     self.assertEqual(self.refusal(channel, method, message, token), "UNAUTHENTICATED", token)
                 for token in weak:
                     self.assertEqual(self.refusal(channel, method, message, token), "PERMISSION_DENIED", token)
-                self.assertIsNone(self.refusal(channel, method, message, least))
-                if service in ("Data", "Admin", "Backups", "ColdTier", "Prometheus", "Tasks"):
+                for token in enough:
+                    self.assertIsNone(self.refusal(channel, method, message, token), token)
+                if service in ("Data", "Admin", "Backups", "ColdTier", "Prometheus", "Tasks", "Operations", "Diagnostics"):
                     # The router's answer to a method that its table lacks.
                     _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
                     self.assertNotEqual(text, "a router does not serve this method")

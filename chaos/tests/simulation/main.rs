@@ -11,6 +11,7 @@ mod replay;
 mod resize;
 mod secured;
 mod stories;
+mod undo;
 
 use std::process::{Command, Output};
 

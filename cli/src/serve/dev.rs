@@ -67,6 +67,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     cold: ColdArgs,
     #[command(flatten)]
+    telemetry: super::telemetry::TelemetryArgs,
+    #[command(flatten)]
     pub(crate) machine: MachineShare,
     /// Run each node and the router as a process of its own, as `meridian node` and `meridian router` do
     #[arg(long)]
@@ -165,7 +167,12 @@ trait Parts {
     async fn stop(&mut self);
 }
 
-pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), CliError> {
+pub(crate) async fn run(
+    env: Env,
+    mut args: Args,
+    log: &LogArgs,
+    running_log: crate::log::RunningLog,
+) -> Result<(), CliError> {
     serve::warn_of_few_files();
     let setup = influx::setup(&env).await?;
     if setup.is_some() {
@@ -190,10 +197,15 @@ pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), C
     meridian_env::real::make_files_private_unless_shared(&args.data);
     let (_lock, record) = record::open(&env, &args.data, args.layout.regions.clone(), args.layout.shards).await?;
     if args.processes {
-        let children = Children::new(&env, log, args.audit_log.as_deref(), args.cold.arguments())?;
+        let of_nodes = args.cold.arguments().into_iter().chain(args.telemetry.node_arguments()).collect();
+        let children =
+            Children::new(&env, log, args.audit_log.as_deref(), (of_nodes, args.telemetry.router_arguments()))?;
         live(&env, (&args, changes), record, children).await
     } else {
-        live(&env, (&args, changes), record, LocalCluster::new(&env, args.cold.open(&env).await?)).await
+        let (env, spans) = args.telemetry.settings().apply(env, running_log, "meridian").await?;
+        let ended = live(&env, (&args, changes), record, LocalCluster::new(&env, args.cold.open(&env).await?)).await;
+        spans.finish().await;
+        ended
     }
 }
 
@@ -252,6 +264,8 @@ async fn up(
         prometheus_database: args.router.prometheus_database.clone(),
         ignores_tenant_headers: args.router.ignore_tenant_headers,
         query_timeout: args.router.query_timeout,
+        slow_query_threshold: args.telemetry.slow_query_threshold,
+        trace_ratio: args.telemetry.trace_ratio,
         ..sizing::router_defaults(memory_share(args, record))
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;

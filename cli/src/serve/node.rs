@@ -9,9 +9,11 @@ use meridian_env::{Env, real};
 use meridian_node::{Addresses, ColdSettings, Config, LogSettings, StorageSettings, Timing};
 use meridian_types::{CertificateRole, ClusterVersion};
 
+use crate::log::RunningLog;
 use crate::serve::security::{self, SecuritySettings};
 use crate::serve::settings::{self, Program, Setting, Shape, Values};
 use crate::serve::sizing::{self, AUTO};
+use crate::serve::telemetry::{self, TelemetrySettings};
 use crate::serve::{self, Signals, cold};
 
 /// The settings of a storage node.
@@ -131,20 +133,24 @@ Example, on each of three machines, then once on any of them:
         cold::STORE,
         cold::CACHE_BYTES,
         cold::CACHE_DIR,
+        telemetry::OTLP_TRACES,
+        telemetry::OTLP_CREDENTIALS,
     ];
 }
 
-pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
+pub(crate) async fn run(env: Env, mut values: Values, log: RunningLog) -> Result<(), CliError> {
     serve::warn_of_few_files();
     let mut security = SecuritySettings::take(&mut values, CertificateRole::Node);
     let mut config = config(&mut values, security.allows_public());
     let stores = values.take(cold::STORE.key, cold::stores);
+    let telemetry = TelemetrySettings::take(&mut values);
     values.finish()?;
     cold::open(&env, &mut config.cold, &stores).await?;
     // The node itself refuses to advertise an address such as 0.0.0.0, and names the remedy.
     let is_named = |address: &&String| !settings::host(address).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
     security.files.addresses =
         [&config.advertise.data, &config.advertise.raft].into_iter().filter(is_named).cloned().collect();
+    let (env, spans) = telemetry.apply(env, log, "meridian-node").await?;
     let env = security.apply(env).await?;
     real::make_files_private_unless_shared(&config.data);
     let told = |at: Addresses| {
@@ -157,6 +163,7 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
         () = signals.second() => return Err(CliError::Interrupted),
     };
     env.audit.flush();
+    spans.finish().await;
     ended.map_err(|error| serve::node_ended(Ok(Err(error))).into())
 }
 

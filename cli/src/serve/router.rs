@@ -10,10 +10,12 @@ use meridian_types::CertificateRole;
 use meridian_types::limits::QUERIES_RUNNING_MAX;
 use tokio::sync::oneshot;
 
+use crate::log::RunningLog;
 use crate::serve::influx;
 use crate::serve::security::{self, SecuritySettings};
 use crate::serve::settings::{self, Program, Setting, Shape, Values};
 use crate::serve::sizing::{self, AUTO};
+use crate::serve::telemetry::{self, TelemetrySettings};
 use crate::serve::{self, Signals};
 
 /// The settings of a router.
@@ -115,6 +117,11 @@ impl Program for Router {
             default: Some("60s"),
             help: "How long a query may take, without the waits for a client that is reading",
         },
+        telemetry::SLOW_QUERY_THRESHOLD,
+        telemetry::QUERY_LOG,
+        telemetry::OTLP_TRACES,
+        telemetry::OTLP_CREDENTIALS,
+        telemetry::TRACE_RATIO,
         sizing::THREADS,
         Setting {
             key: "memory_limit_bytes",
@@ -153,11 +160,13 @@ impl Program for Router {
     ];
 }
 
-pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
+pub(crate) async fn run(env: Env, mut values: Values, log: RunningLog) -> Result<(), CliError> {
     serve::warn_of_few_files();
     let security = SecuritySettings::take(&mut values, CertificateRole::Router);
     let config = config(&mut values, &security);
+    let telemetry = TelemetrySettings::take(&mut values);
     values.finish()?;
+    let (env, spans) = telemetry.apply(env, log, "meridian-router").await?;
     let env = security.apply(env).await?;
     let nodes = config.nodes.clone();
     let setup = influx::setup(&env).await?;
@@ -182,6 +191,7 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
         () = signals.second() => return Err(CliError::Interrupted),
     };
     env.audit.flush();
+    spans.finish().await;
     ended.map_err(|error| serve::router_ended(Ok(Err(error))).into())
 }
 
@@ -221,6 +231,8 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
         otlp_grpc_bytes: values.take("otlp_grpc_bytes", settings::bytes),
         request_timeout: values.take("request_timeout", settings::span),
         query_timeout: values.take("query_timeout", settings::span),
+        slow_query_threshold: values.take(telemetry::SLOW_QUERY_THRESHOLD.key, telemetry::threshold),
+        trace_ratio: values.take(telemetry::TRACE_RATIO.key, meridian_types::parse_ratio),
         query_memory_bytes: values
             .take("query_memory_bytes", |text| sizing::bytes_or(text, defaults.query_memory_bytes)),
         ..defaults

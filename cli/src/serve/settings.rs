@@ -16,7 +16,8 @@ use meridian_client::describe_toml_error;
 use meridian_commands::failure::CliError;
 
 pub(crate) use meridian_commands::address::{address, addresses, host};
-pub(crate) use parse::{bytes, database, listens, optional_path, path, span, switch, text};
+pub(crate) use meridian_types::parse_size as bytes;
+pub(crate) use parse::{database, listens, optional_path, path, span, switch, text};
 
 /// The prefix of all variables.
 const PREFIX: &str = "MERIDIAN_";
@@ -237,6 +238,11 @@ impl Values {
             self.mistakes.push(format!("{place}: {text:?}: {why}"));
             T::default()
         })
+    }
+
+    /// Returns the text of each setting, by its key.
+    pub(crate) fn all(&self) -> Vec<(String, String)> {
+        self.given.iter().map(|(key, (_, text))| ((*key).to_owned(), text.clone())).collect()
     }
 
     /// Returns an address to listen at. Notes a mistake if other machines can reach it, unless `anywhere` is true.

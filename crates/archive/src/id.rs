@@ -10,7 +10,7 @@ use meridian_types::{Code, Failure, Timestamp};
 const SECOND_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const SECOND_NANOS: i64 = 1_000_000_000;
 
-/// Name of a backup, such as `20261228T090000Z-4f1c`. Later backups have greater ids.
+/// Name of a backup or a restore point, such as `20261228T090000Z-4f1c`. Later backups have greater ids.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackupId {
     /// In UTC.
@@ -23,12 +23,25 @@ impl BackupId {
     /// Time after which [`BackupId::at`] gives another id.
     pub(crate) const STEP_NANOS: i64 = (SECOND_NANOS >> 16) + 1;
 
-    pub(crate) fn at(time: Timestamp) -> Self {
+    /// Returns the id of what was saved at this time.
+    pub fn at(time: Timestamp) -> Self {
         let second = jiff::Timestamp::from_second(time.nanos().div_euclid(SECOND_NANOS));
         Self {
             second: Offset::UTC.to_datetime(second.expect("jiff covers more years than 64 bits of nanoseconds")),
             fraction: ((time.nanos().rem_euclid(SECOND_NANOS) << 16) / SECOND_NANOS) as u16,
         }
+    }
+
+    /// Returns the time that the id stands for, to the next 16 microseconds.
+    pub fn time(&self) -> Timestamp {
+        let second = Offset::UTC.to_timestamp(self.second).map_or(0, |time| time.as_second());
+        let nanos = (u64::from(self.fraction) * SECOND_NANOS.unsigned_abs()).div_ceil(1 << 16).cast_signed();
+        Timestamp::default().saturating_add(second.saturating_mul(SECOND_NANOS)).saturating_add(nanos)
+    }
+
+    /// Returns its day and hour, such as `20261228T09`.
+    pub(crate) fn hour(&self) -> String {
+        self.second.strftime("%Y%m%dT%H").to_string()
     }
 
     /// Accepts only the spelling that an id is printed in.

@@ -1,5 +1,5 @@
-//! Deletes old backups, and then the files that no backup needs. Deletes nothing while an index cannot be read, and
-//! never a file with a foreign name.
+//! Deletes old backups, and then the files and restore points that no backup needs. Deletes nothing while an index
+//! cannot be read, and never a file with a foreign name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,14 @@ use meridian_types::{Duration, Failure, Timestamp};
 use crate::archive::is_unreadable;
 use crate::keys::{self, BACKUPS, FILES};
 use crate::marker::{self, LockMarker, MarkerKind};
-use crate::{Archive, BackupId, BackupIndex, is_from_future};
+use crate::{Archive, BackupId, BackupIndex, CLOCK_DIFFERENCE_NANOS_MAX, is_from_future};
 
 /// Most deletes under way at a time.
 const DELETES_MAX: usize = 8;
 
 /// The backups that a prune keeps: those that either field keeps, and the newest of each cluster. A backup from
 /// survivors never takes the place of a complete one. One that is dated in the future stays, and counts for nothing.
+/// The backup on which a running follower builds stays as well.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct KeepRule {
     /// Keeps backups up to this age, counted back from the moment at which the last one was stored.
@@ -44,6 +45,8 @@ struct PrunePlan {
     report: PruneReport,
     /// Keys of the files to delete.
     garbage: Vec<String>,
+    /// Folders of restore points that will be empty.
+    emptied: Vec<String>,
 }
 
 impl PrunePlan {
@@ -60,6 +63,7 @@ struct KeptBackups {
     all: usize,
     complete: usize,
     hashes: BTreeSet<u128>,
+    oldest: Option<BackupId>,
     /// The newest backup and the newest complete one, until their files are checked.
     unchecked: Vec<BackupIndex>,
 }
@@ -75,6 +79,7 @@ impl KeptBackups {
         self.all += 1;
         self.complete += usize::from(!index.content.is_from_survivors);
         self.keep_files_of(&index);
+        self.oldest = Some(index.id.clone());
         self.unchecked.extend(is_newest.then_some(index));
     }
 
@@ -110,6 +115,10 @@ impl Archive {
         self.delete_all(plan.report.removed.iter().map(keys::index).collect(), marker).await?;
         self.store.sync_dir(BACKUPS).await?;
         self.delete_all(plan.garbage, marker).await?;
+        for dir in plan.emptied {
+            // It may hold a foreign file.
+            drop(self.store.remove_dir(&dir).await);
+        }
         Ok(plan.report)
     }
 
@@ -118,6 +127,8 @@ impl Archive {
         let mut clusters = BTreeMap::<String, KeptBackups>::new();
         let now = self.proven_time().await?;
         let horizon = keep.within.map(|span| now.saturating_add(-span.nanos()));
+        let recently = [-1, 1].map(|sign| now.saturating_add(sign * CLOCK_DIFFERENCE_NANOS_MAX));
+        let followed = self.newest_points(recently[0], recently[1].max(self.env.clock.wall())).await?;
         let mut indexes = self.newest_first().await?;
         while let Some(index) = indexes.try_next().await.map_err(|why| refused(why, "it is readable or deleted"))? {
             let kept = clusters.entry(index.cluster.clone()).or_default();
@@ -127,7 +138,9 @@ impl Archive {
                 plan.report.from_future.push(index.id);
                 continue;
             }
-            if kept.successors(&index) < keep.last.unwrap_or(0).max(1) || horizon.is_some_and(|at| index.time >= at) {
+            let is_followed = followed.iter().any(|(_, backup)| *backup == index.id);
+            let is_recent = horizon.is_some_and(|at| index.time >= at);
+            if kept.successors(&index) < keep.last.unwrap_or(0).max(1) || is_recent || is_followed {
                 kept.add(index);
                 plan.report.kept += 1;
                 continue;
@@ -139,6 +152,10 @@ impl Archive {
             plan.report.removed.push(index.id);
         }
         plan.report.removed.reverse();
+        for cluster in self.followed_clusters().await? {
+            let oldest = clusters.get(&cluster).and_then(|kept| kept.oldest.as_ref());
+            self.plan_points(&cluster, oldest, &mut plan).await?;
+        }
         for cluster in self.store.list_dirs(FILES, keys::is_cluster).await? {
             let needed = clusters.remove(&cluster).unwrap_or_default().hashes;
             let dir = keys::files_of(&cluster);
@@ -154,6 +171,25 @@ impl Archive {
             }
         }
         Ok(plan)
+    }
+
+    /// Adds the restore points up to the oldest backup that stays to the garbage.
+    async fn plan_points(&self, cluster: &str, oldest: Option<&BackupId>, plan: &mut PrunePlan) -> Result<(), Failure> {
+        // Without a backup that counts, a clock is wrong, or a follower has yet to complete its first.
+        let Some(oldest) = oldest else { return Ok(()) };
+        let hours = self.store.list_dirs(&keys::points_of(cluster), keys::is_hour).await?;
+        for hour in hours.into_iter().filter(|hour| *hour <= oldest.hour()) {
+            let dir = keys::points_in(cluster, &hour);
+            for (name, status) in
+                self.store.list(&dir, |name| keys::parse_point(keys::final_name(name)).is_some()).await?
+            {
+                if keys::parse_point(keys::final_name(&name)).is_some_and(|(id, ..)| id <= *oldest) {
+                    plan.add_garbage(&dir, &name, status.bytes);
+                }
+            }
+            plan.emptied.extend((hour < oldest.hour()).then_some(dir));
+        }
+        Ok(())
     }
 
     /// Returns a time that has certainly come. No cluster can be asked, so it needs two witnesses: the local clock, and

@@ -2,6 +2,7 @@
 
 mod clocks; // wrong clocks of commands and stores
 mod faults; // crashes, pauses and races
+mod points; // restore points
 mod s3; // settings, and a scripted server
 
 use std::collections::BTreeMap;

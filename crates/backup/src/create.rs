@@ -2,7 +2,7 @@
 //! a source fails, another attempt begins, which reuses the files that are copied.
 
 mod attempt; // pins, and the copying of what they keep
-mod cut; // a consistent end of all logs
+pub(crate) mod cut; // a consistent end of all logs
 mod objects; // the objects of the cold tier
 mod sources; // the choice of replicas
 mod survivors; // the best that is left without a majority
@@ -16,6 +16,7 @@ use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
 use self::attempt::{BackupAttempt, PinnedShard};
 use self::sources::SourceChoice;
 use crate::clock::ClusterClock;
+use crate::follow::Follower;
 use crate::session::{AdminSession, Router, Step, live_nodes, may_pass, of_read};
 
 /// Number of attempts that may fail while they copy. Others are repeated until the timeout.
@@ -34,10 +35,22 @@ pub enum BackupSource {
 struct PinnedCluster {
     catalogue: Catalogue,
     shards: Vec<PinnedShard>,
+    /// The time that a follower has given the cut.
+    time: Option<Timestamp>,
 }
 
 /// Creates a backup, and returns its index.
 pub async fn create(session: &AdminSession, archive: &Archive, source: BackupSource) -> Result<BackupIndex, Failure> {
+    create_for(session, archive, source, None).await
+}
+
+/// Like [`create`]. With a follower, the cut of the backup is also a link in its chain of restore points.
+pub(crate) async fn create_for(
+    session: &AdminSession,
+    archive: &Archive,
+    source: BackupSource,
+    follower: Option<&Follower<'_>>,
+) -> Result<BackupIndex, Failure> {
     let status = session.interruptible(session.status()).await?;
     if let Some((node, old)) = live_nodes(&status).find(|(_, state)| state.newest < ClusterVersion::V0_3.number()) {
         let text = format!("{node} runs {}, and a backup needs 0.3 or later on all nodes", old.version);
@@ -50,7 +63,7 @@ pub async fn create(session: &AdminSession, archive: &Archive, source: BackupSou
         checked => checked?,
     }
     let writer = session.interruptible(archive.begin(&status.cluster)).await?;
-    let copied = Box::pin(copy_cluster(session, &writer, source, &status, &cluster_clock));
+    let copied = Box::pin(copy_cluster(session, &writer, (source, follower), &status, &cluster_clock));
     let (content, time, instant) = match copied.await {
         Ok(copied) => copied,
         Err(failure) => {
@@ -74,7 +87,7 @@ pub async fn create(session: &AdminSession, archive: &Archive, source: BackupSou
 async fn copy_cluster(
     session: &AdminSession,
     writer: &BackupWriter,
-    source: BackupSource,
+    (source, follower): (BackupSource, Option<&Follower<'_>>),
     status: &v1::ClusterStatusReply,
     cluster_clock: &ClusterClock,
 ) -> Result<(BackupContent, Timestamp, Instant), Failure> {
@@ -87,10 +100,10 @@ async fn copy_cluster(
         let attempt = BackupAttempt::new(session, &sources);
         let work = async {
             let pinned = match source {
-                BackupSource::Cut => cut::pin(&attempt).await?,
+                BackupSource::Cut => cut::pin(&attempt, follower).await?,
                 BackupSource::Survivors => survivors::pin(&attempt, status, cluster_clock.now()).await?,
             };
-            let time = cluster_clock.now();
+            let time = pinned.time.unwrap_or_else(|| cluster_clock.now());
             let instant = clock.now();
             until = None;
             copies += 1;

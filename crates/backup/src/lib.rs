@@ -1,5 +1,5 @@
-//! Backup, restore and recovery, as an operator's command drives them through a router: [`create()`], [`restore()`] and
-//! [`recover()`]. The protocols and their reasons: docs/internals/design/backup.md.
+//! Backup, restore and recovery, as an operator's command drives them through a router: [`create()`], [`follow()`],
+//! [`restore()`] and [`recover()`]. The protocols and their reasons: docs/internals/design/backup.md.
 //!
 //! A command may die at any await. Whatever it leaves in the cluster or in the archive is unused, and expires. This
 //! crate reaches the outside only through `Env`, so the simulation runs what ships.
@@ -7,6 +7,7 @@
 mod clock; // the time of the cluster
 mod cold; // `meridian cold`
 mod create;
+mod follow; // restore points between backups
 mod recover;
 mod replication; // waits for the replicas of new groups
 mod restore;
@@ -14,6 +15,7 @@ mod session; // calls to the router
 
 pub use cold::{ColdReport, prepare_cold_store, set_cold_after, sync_cold, verify_cold};
 pub use create::{BackupSource, create};
+pub use follow::{FollowOptions, follow};
 pub use recover::{RecoveryReport, recover};
 pub use restore::{DatabaseChoice, RestoreOptions, restore};
 pub use session::{AdminSession, Progress, Step};

@@ -18,7 +18,7 @@ use meridian_archive::{Archive, BackupId};
 use meridian_meta::{Catalogue, Database, PendingRestore, Refused, RestoreStage, field_list};
 use meridian_proto::v1;
 use meridian_proto::v1::step_restore_request::Step as CatalogueStep;
-use meridian_types::{Code, DatabaseId, Duration, Failure, RestoreId, limits};
+use meridian_types::{Code, DatabaseId, Duration, Failure, RestoreId, Timestamp, limits};
 
 use self::plan::RestorePlan;
 use self::stored::StoredBackup;
@@ -31,8 +31,10 @@ const FIELD_BYTES_MAX: usize = limits::PROPOSAL_BYTES_MAX / 2;
 /// The operator's choices for a restore.
 #[derive(Clone, Default, Debug)]
 pub struct RestoreOptions {
-    /// The backup; `None` for the newest, if all are of one cluster.
+    /// The backup or the restore point; `None` for the newest, if all are of one cluster.
     pub id: Option<BackupId>,
+    /// Takes the last backup or restore point up to this time. Then `id` only chooses the cluster.
+    pub at: Option<Timestamp>,
     /// The one database to restore; `None` for everything.
     pub database: Option<DatabaseChoice>,
     /// Retention of all restored policies, in place of their own.
@@ -65,7 +67,7 @@ pub async fn restore(
     let status = session.interruptible(session.status()).await?;
     let clock = ClusterClock::of(session, &status);
     clock.check()?;
-    let backup = session.interruptible(StoredBackup::open(session, archive, options.id.as_ref(), clock.now())).await?;
+    let backup = session.interruptible(Box::pin(StoredBackup::open(session, archive, options, clock.now()))).await?;
     let plan = RestorePlan::make(session, &backup, options, &status, clock.now());
     let plan = session.interruptible(Box::pin(plan)).await?;
     let names = plan.databases.iter().map(|database| database.name.clone()).collect();

@@ -78,6 +78,8 @@ pub enum Step {
     CopyFiles,
     /// The index makes the backup complete.
     WriteIndex,
+    /// A follower stores the entries up to its cut as a restore point.
+    WritePoint,
     /// A restore tells the catalogue what is to come.
     Stage,
     /// Files or rows go to the nodes.
@@ -195,8 +197,18 @@ impl AdminSession {
 
     /// Returns a catalogue that has everything that was acknowledged before the call.
     pub(crate) async fn catalogue(&self) -> Result<Catalogue, Failure> {
-        let reply = self.call(Router::read_catalogue, v1::ReadCatalogueRequest { node: 0 }).await.map_err(of_read)?;
-        decode_catalogue(&reply)
+        self.catalogue_unless(None).await
+    }
+
+    /// Like [`AdminSession::catalogue`], but it is not sent again if it still has the version of the `known` one.
+    pub(crate) async fn catalogue_unless(&self, known: Option<&Catalogue>) -> Result<Catalogue, Failure> {
+        let request = v1::ReadCatalogueRequest {
+            node: 0,
+            known_cluster: known.and_then(Catalogue::cluster).map(|id| id.to_string()).unwrap_or_default(),
+            known_version: known.map_or(0, Catalogue::version),
+        };
+        let reply = self.call(Router::read_catalogue, request).await.map_err(of_read)?;
+        known.filter(|_| reply.catalogue.is_empty()).map_or_else(|| decode_catalogue(&reply), |known| Ok(known.clone()))
     }
 
     /// Waits for a call for at most `span`.

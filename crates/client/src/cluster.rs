@@ -16,6 +16,7 @@ mod job_calls; // the call that jobs share
 pub(crate) mod map; // the map of the cluster
 mod names; // lists of names
 mod nodes; // channels to nodes
+pub(crate) mod operations; // renames, settings and reports
 mod outage; // reasons why a shard does not serve
 pub(crate) mod propose; // writes to shards
 mod proximity; // rank of each node

@@ -23,6 +23,8 @@ mod writer;
 pub use changes::{Change, ChangeReader, DeletedRows, JsonStyle, RowJsonWriter, TagCondition, WrittenRow, WrittenRows};
 pub use cluster::delete::Deletion;
 pub use cluster::map::{Database, Map, Node, Shard};
+#[doc(hidden)]
+pub use cluster::operations::process_report;
 pub use cluster::propose::{Proposal, Written};
 pub use cluster::scan::Scan;
 #[doc(hidden)]

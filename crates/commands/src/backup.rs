@@ -1,14 +1,15 @@
-//! `meridian backup`: creates and restores backups through a router. Only this process sees the folder or the bucket.
+//! `meridian backup`: creates and restores backups, and follows a cluster, through a router.
+//! Only this process sees the folder or the bucket.
 
 mod archive; // the commands that need no cluster
 
 use std::path::PathBuf;
 
 use meridian_archive::Archive;
-use meridian_backup::{AdminSession, BackupSource, DatabaseChoice, Progress, RestoreOptions, Step};
+use meridian_backup::{AdminSession, BackupSource, DatabaseChoice, FollowOptions, Progress, RestoreOptions, Step};
 use meridian_client::health::list;
 use meridian_env::{Env, real};
-use meridian_types::{Code, Duration, Failure, parse_duration};
+use meridian_types::{Code, Duration, Failure, parse_duration, parse_time};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::CliError;
@@ -32,6 +33,7 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     Create(CreateArgs),
+    Follow(FollowArgs),
     List(archive::ListArgs),
     Verify(archive::VerifyArgs),
     Restore(RestoreArgs),
@@ -41,7 +43,7 @@ enum Command {
 impl Args {
     /// True if the command talks to a router.
     pub(crate) fn needs_cluster(&self) -> bool {
-        matches!(self.command, Command::Create(_) | Command::Restore(_))
+        matches!(self.command, Command::Create(_) | Command::Follow(_) | Command::Restore(_))
     }
 }
 
@@ -78,6 +80,30 @@ struct CreateArgs {
     from_survivors: bool,
 }
 
+/// Keep storing restore points, seconds apart, and a backup now and then
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A restore point has everything that was acknowledged before its time. It costs the cluster no flush,
+and the store only the new entries of the logs. The command runs until ctrl-C or SIGTERM, and waits
+for a cluster or a store that is down.
+
+Examples:
+  meridian backup follow s3://backups/meridian --every 5s
+  meridian backup follow /mnt/backups --keep 7d")]
+struct FollowArgs {
+    #[command(flatten)]
+    archive: ArchiveUrl,
+    /// Time between two restore points, from 1s on
+    #[arg(long, default_value = "5s", value_name = "SPAN", value_parser = interval)]
+    every: std::time::Duration,
+    /// Time between two backups; a restore replays the logs of up to this time
+    #[arg(long, default_value = "1h", value_name = "SPAN", value_parser = interval)]
+    backup_every: std::time::Duration,
+    /// After each backup, prune those that are older than this, with their restore points [default: none]
+    #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
+    keep: Option<Duration>,
+}
+
 /// Restore everything into a cluster without databases, or one database into any cluster
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -88,13 +114,17 @@ lacks the space.
 
 Examples:
   meridian backup restore /mnt/backups
-  meridian backup restore /mnt/backups --id 20261228T090000Z-4f1c --db metrics --as metrics_old")]
+  meridian backup restore /mnt/backups --at 2026-12-28T09:41:00Z --db metrics --as metrics_before
+  meridian backup restore /mnt/backups --id 20261228T090000Z-4f1c")]
 struct RestoreArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// The backup; required if the store has those of several clusters [default: the newest]
+    /// The backup or restore point; required if the store has those of several clusters [default: the newest]
     #[arg(long)]
     id: Option<String>,
+    /// Take the last restore point or backup before this time, such as -10m; --id then only chooses the cluster
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    at: Option<String>,
     /// Restore only this database, or DATABASE/POLICY as a database of its own
     #[arg(long, value_name = "NAME")]
     db: Option<String>,
@@ -122,6 +152,7 @@ struct RestoreArgs {
 pub(crate) async fn run(env: Env, args: Args, server: &Server) -> Result<(), CliError> {
     match args.command {
         Command::Create(args) => create(&env, args, server).await,
+        Command::Follow(args) => follow(&env, args, server).await,
         Command::Restore(args) => restore(&env, args, server).await,
         Command::List(args) => until_interrupt(archive::list(&env, args)).await,
         Command::Verify(args) => until_interrupt(archive::verify(&env, args)).await,
@@ -158,12 +189,38 @@ async fn create(env: &Env, args: CreateArgs, server: &Server) -> Result<(), CliE
     Ok(())
 }
 
+async fn follow(env: &Env, args: FollowArgs, server: &Server) -> Result<(), CliError> {
+    let FollowArgs { archive, every, backup_every, keep } = args;
+    let archive = archive.open(env).await?;
+    let clock = std::sync::Arc::clone(&env.clock);
+    let session = interruptible(server).await?.on_progress(move |progress| {
+        if let Progress::Notice(text) = progress {
+            output::say(&format!("{} {text}", output::whole_seconds(clock.wall())));
+        }
+    });
+    output::say(&format!("following the cluster: a restore point every {every:?}, once the first backup is complete"));
+    match meridian_backup::follow(&session, &archive, FollowOptions { every, backup_every, keep }).await {
+        Err(_) if session.is_interrupted() => Ok(()),
+        ended => Ok(ended?),
+    }
+}
+
+/// Parses the time between two cuts. Each delays the replies of all shards for a moment.
+fn interval(text: &str) -> Result<std::time::Duration, String> {
+    let span = std::time::Duration::from_nanos(crate::positive_duration(text)?.nanos().unsigned_abs());
+    if span.as_secs() >= 1 { Ok(span) } else { Err("must be at least 1s".into()) }
+}
+
 async fn restore(env: &Env, args: RestoreArgs, server: &Server) -> Result<(), CliError> {
-    let RestoreArgs { archive, id, db, new_name, scratch, retention, with_tokens, ignore_placement, dry_run } = args;
+    let RestoreArgs { archive, id, at, db, new_name, scratch, retention, with_tokens, ignore_placement, dry_run } =
+        args;
     let id = id.map(|id| id.parse()).transpose()?;
+    let at = at.map(|text| parse_time(&text, env.clock.wall())).transpose().map_err(|error| {
+        CliError::usage(format!("--at: {error}"), "write a time with its zone, such as 2026-12-28T09:41:00Z, or -10m")
+    })?;
     let database =
         db.map(|name| DatabaseChoice { name, new_name, scratch: scratch.unwrap_or_else(std::env::temp_dir) });
-    let options = RestoreOptions { id, database, retention, with_tokens, ignore_placement, dry_run };
+    let options = RestoreOptions { id, at, database, retention, with_tokens, ignore_placement, dry_run };
     let archive = archive.open(env).await?;
     let session = interruptible(server).await?;
     // The scratch folder is mostly in one that all users share.

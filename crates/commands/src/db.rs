@@ -1,8 +1,9 @@
-//! `meridian db`: creates, alters, lists and drops databases. Drops nothing without a confirmation or `--yes`.
+//! `meridian db`: creates, alters, lists, renames and drops databases. Drops nothing without a confirmation or `--yes`.
 
 mod limits; // series, points and queries
 mod loss; // rows that a command discards
 mod metric_settings; // the translation of metrics
+mod names; // drop, undrop and rename
 
 use meridian_client::report::DatabaseRecord;
 use meridian_proto::{policies_from_wire, v1};
@@ -37,7 +38,9 @@ enum Command {
     Create(Create),
     Alter(Alter),
     List(List),
-    Drop(Drop),
+    Drop(names::DropArgs),
+    Undrop(names::UndropArgs),
+    Rename(names::RenameArgs),
 }
 
 /// Create a database
@@ -52,6 +55,9 @@ struct Create {
     /// Age at which rows move to the cold store of the nodes; 0 is never
     #[arg(long, value_name = "SPAN", value_parser = crate::cold::parse_age)]
     cold_after: Option<Duration>,
+    /// Time after a drop for which `meridian db undrop` brings it back [default: 0]
+    #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
+    drop_grace: Option<Duration>,
     /// Tags that decide where a series is stored; all tags where none is named
     #[arg(long, value_name = "TAG,…", value_delimiter = ',')]
     shard_by: Vec<String>,
@@ -85,6 +91,7 @@ integers are refused until it is made one of floats.
 Examples:
   meridian db alter metrics --retention 90d
   meridian db alter metrics --cold-after 30d
+  meridian db alter metrics --drop-grace 1d
   meridian db alter metrics --max-series 1000000 --max-points-per-second 500000 --max-queries 16
   meridian db alter prometheus --promote k8s.namespace.name,k8s.pod.name
   meridian db alter prometheus --replica-labels prometheus_replica --thin 0s:15s,30d:5m,1y:1h
@@ -102,6 +109,9 @@ struct Alter {
     #[arg(long, value_name = "SPAN", value_parser = crate::cold::parse_age)]
     #[arg(conflicts_with_all = ["policy_name", "detach"])]
     cold_after: Option<Duration>,
+    /// Time after a drop for which `meridian db undrop` brings it or one of its policies back; 0 frees the space at once
+    #[arg(long, value_name = "SPAN", value_parser = parse_duration, conflicts_with_all = ["policy_name", "detach"])]
+    drop_grace: Option<Duration>,
     /// Turn an integer field into a float field, with all that is stored in it; there is no way back
     #[arg(long, num_args = 2, value_names = ["MEASUREMENT", "FIELD"])]
     float: Vec<String>,
@@ -123,19 +133,12 @@ struct Alter {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian db list --json")]
 struct List {
+    /// List those that are dropped, and can still be undropped
+    #[arg(long)]
+    dropped: bool,
     /// One JSON object a line
     #[arg(long)]
     json: bool,
-}
-
-/// Drop a database and all that is in it
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  meridian db drop metrics --yes")]
-struct Drop {
-    /// Name of the database, or DATABASE/POLICY for only one of its retention policies
-    name: String,
-    #[command(flatten)]
-    confirmation: Confirmation,
 }
 
 /// Runs the command.
@@ -143,8 +146,11 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     match args.command {
         Command::Create(args) => create(args, server).await,
         Command::Alter(args) => alter(args, server).await,
+        Command::List(args) if args.dropped => names::list_dropped(args.json, server).await,
         Command::List(args) => list(&args, server).await,
-        Command::Drop(args) => drop_database(args, server).await,
+        Command::Drop(args) => names::drop_database(args, server).await,
+        Command::Undrop(args) => names::undrop(args, server).await,
+        Command::Rename(args) => names::rename(args, server).await,
     }
 }
 
@@ -153,8 +159,9 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
         return check_create(&args, server).await;
     }
     let cold_after = args.cold_after.filter(|after| after.nanos() > 0);
-    let is_new = cold_after.is_some() && policies(server).await?.0.iter().all(|database| database.name != args.name);
-    if is_new {
+    let has_later_steps = cold_after.is_some() || args.drop_grace.is_some();
+    let is_new = has_later_steps && policies(server).await?.0.iter().all(|database| database.name != args.name);
+    if is_new && cold_after.is_some() {
         meridian_backup::prepare_cold_store(&server.session().await?, &args.placement, false).await?;
     }
     let request = v1::CreateDatabaseRequest {
@@ -180,8 +187,14 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
         let remedy = format!("database {name:?} is created, but keeps its rows local until `db alter --cold-after`");
         set_cold_after(name, after, server).await.inspect_err(|_| output::say(&remedy))?;
         made.cold_after = after.nanos();
-    } else if args.cold_after.is_some() {
+    } else if args.cold_after.is_some() || args.drop_grace.is_some() {
         made = policies(server).await?.0.into_iter().find(|database| database.id == made.id).unwrap_or(made);
+    }
+    if let Some(grace) = args.drop_grace.filter(|grace| is_new && grace.nanos() > 0) {
+        let remedy =
+            format!("database {:?} is created, but has no grace period until `db alter --drop-grace`", made.name);
+        names::set_grace(&made.name, grace, server).await.inspect_err(|_| output::say(&remedy))?;
+        made.drop_grace = grace.nanos();
     }
     warn_of_other_settings(&args, &made);
     warn_of_earlier_roles(&args.name, server).await;
@@ -209,14 +222,13 @@ fn warn_of_other_settings(args: &Create, found: &v1::Database) {
     let mut shard_by = args.shard_by.clone();
     shard_by.sort();
     shard_by.dedup();
-    let DatabaseRecord { name, retention, future, placement, cold_after, .. } = found.clone().into();
-    let cold_after = cold_after.unwrap_or_else(|| "0".to_owned());
-    let asked_cold_after =
-        args.cold_after.map(|after| if after.nanos() == 0 { "0".to_owned() } else { after.to_string() });
-    let asked_retention = if args.retention.nanos() == 0 { "0".to_owned() } else { args.retention.to_string() };
+    let DatabaseRecord { name, retention, future, placement, cold_after, drop_grace, .. } = found.clone().into();
+    let [cold_after, drop_grace] = [cold_after, drop_grace].map(|span| span.unwrap_or_else(|| "0".to_owned()));
+    let typed = |span: Duration| if span.nanos() == 0 { "0".to_owned() } else { span.to_string() };
     for (flag, has, asked, can_change) in [
-        ("retention", retention.unwrap_or_else(|| "0".to_owned()), asked_retention, true),
-        ("cold-after", cold_after.clone(), asked_cold_after.unwrap_or(cold_after), true),
+        ("retention", retention.unwrap_or_else(|| "0".to_owned()), typed(args.retention), true),
+        ("cold-after", cold_after.clone(), args.cold_after.map_or(cold_after, typed), true),
+        ("drop-grace", drop_grace.clone(), args.drop_grace.map_or(drop_grace, typed), true),
         ("future", future, args.future.to_string(), true),
         ("shard-by", format!("{:?}", found.shard_by.join(",")), format!("{:?}", shard_by.join(",")), false),
         ("placement", placement, args.placement.clone(), false),
@@ -298,13 +310,16 @@ async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
     if let Some(after) = args.cold_after {
         set_cold_after(stored, after, server).await?;
     }
+    if let Some(grace) = args.drop_grace {
+        names::set_grace(&args.name, grace, server).await?;
+    }
     if !args.limits.is_empty() {
         args.limits.set(&args.name, server).await?;
     }
     if !args.metrics.is_empty() {
         args.metrics.set(&args.name, server).await?;
     }
-    let is_set = args.cold_after.is_some() || !args.limits.is_empty() || !args.metrics.is_empty();
+    let is_set = args.cold_after.or(args.drop_grace).is_some() || !args.limits.is_empty() || !args.metrics.is_empty();
     if is_set && args.retention.is_none() && args.future.is_none() && args.float.is_empty() {
         return Ok(());
     }
@@ -373,47 +388,24 @@ async fn list(args: &List, server: &Server) -> Result<(), CliError> {
     let policies = policies_from_wire(reply.policies, &reply.databases);
     let tiered = reply.databases.iter().cloned().map(DatabaseRecord::from);
     let tiered = Vec::from_iter(tiered.filter_map(|database| Some((database.name, database.cold_after?))));
+    let graces = reply
+        .databases
+        .iter()
+        .filter(|database| policies.0.contains_key(&database.name))
+        .cloned()
+        .map(DatabaseRecord::from);
+    let graces = Vec::from_iter(graces.filter_map(|database| Some((database.name, database.drop_grace?))));
     output::print(if args.json { json(reply.databases, &reply.limits) } else { plain(reply.databases) })?;
     tiered
         .iter()
         .for_each(|(name, after)| output::say(&format!("{name:?} moves rows to the cold store after {after}")));
+    graces.iter().for_each(|(name, grace)| output::say(&format!("{name:?} can be undropped for {grace} after a drop")));
     reply.limits.iter().for_each(|limits| output::say(&limits::describe(limits)));
     reply.metric_settings.iter().for_each(|settings| output::say(&metric_settings::describe(settings)));
     for (database, known) in policies.0.iter().filter(|(name, known)| **known != DatabasePolicies::autogen(name)) {
         let all: Vec<_> = known.all.iter().map(|policy| format!("{} in {:?}", policy.name, policy.stored_as)).collect();
         output::say(&format!("retention policies of {database:?} (default {}): {}", known.default, all.join(", ")));
     }
-    Ok(())
-}
-
-async fn drop_database(args: Drop, server: &Server) -> Result<(), CliError> {
-    let Drop { name, confirmation } = args;
-    confirmation.require_yes_in_scripts("dropping a database")?;
-    let (_, policies) = policies(server).await?;
-    let (stored, names): (Vec<&str>, Vec<&str>) = match policies.0.get(&name) {
-        Some(known) => {
-            let own = known.all.iter().filter(|policy| !policies.is_ambiguous(&name, policy));
-            own.map(|policy| (&*policy.stored_as, &*policy.name)).unzip()
-        }
-        None => (vec![policies.find(&name).map_err(not_listed)?], Vec::new()),
-    };
-    let rows = loss::rows(server, confirmation, &stored, TimeRange::ALL).await.unwrap_or_else(|| "no rows".to_owned());
-    let parts =
-        if names.len() > 1 { format!(" in its retention policies {}", names.join(", ")) } else { String::new() };
-    let effect = format!("outlive {name:?}, and hold for any database that gets this name");
-    if let Some(warning) = token::warning_of_roles(&name, &effect, server).await {
-        output::say(&warning);
-    }
-    if !confirmation.confirm(&server.env, &format!("This drops {name:?}, with {rows}{parts}."), &name).await? {
-        return Ok(());
-    }
-    let mut admin = server.admin().await?;
-    let request = v1::DropDatabaseRequest { name: name.clone() };
-    server.change(admin.drop_database(request), server.deadline()).await.map_err(|failure| match failure.code {
-        Code::NoDatabase | Code::Unknown => CliError::with_help(failure, "see `meridian db list`"),
-        _ => failure.into(),
-    })?;
-    output::say(&format!("database {name:?} is dropped"));
     Ok(())
 }
 

@@ -15,13 +15,16 @@ mod cert;
 mod changes;
 mod cluster;
 mod cold;
+mod config;
 mod connect;
 mod db;
+mod debug;
 mod delete;
 mod export;
 mod import;
 mod placement;
 mod query;
+mod query_log;
 mod rules;
 mod schema;
 mod shard;
@@ -53,6 +56,7 @@ pub enum ClientCommand {
     Export(export::Args),
     /// Run a query, given by flags or in InfluxQL, Flux or PromQL
     Query(Box<query::Args>),
+    QueryLog(query_log::Args),
     Schema(schema::Args),
     Changes(changes::Args),
     Connect(connect::Args),
@@ -62,7 +66,7 @@ pub enum ClientCommand {
     Cluster(cluster::Args),
     /// List shards, and choose who leads them
     Shard(shard::Args),
-    /// Create, list and drop databases
+    /// Create, list, rename and drop databases
     Db(db::Args),
     Rules(rules::Args),
     Task(task::Args),
@@ -73,6 +77,8 @@ pub enum ClientCommand {
     Cert(cert::Args),
     Token(token::Args),
     Auth(auth::Args),
+    Config(config::Args),
+    Debug(debug::Args),
     Smoke(smoke::Args),
 }
 
@@ -118,6 +124,9 @@ impl ClientCommand {
             Self::Cert(args) => Box::pin(cert::run(env, args)),
             Self::Token(args) => Box::pin(until_interrupt(token::run(args, server))),
             Self::Auth(args) => Box::pin(until_interrupt(auth::run(args, server))),
+            Self::QueryLog(args) => Box::pin(until_interrupt(query_log::run(args, server))),
+            Self::Config(args) => Box::pin(until_interrupt(config::run(args, server))),
+            Self::Debug(args) => Box::pin(until_interrupt(debug::run(args, server))),
             Self::Smoke(args) => Box::pin(until_interrupt(smoke::run(args, server))),
         }
     }

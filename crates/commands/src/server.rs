@@ -17,6 +17,8 @@ use meridian_proto::failure_of;
 use meridian_proto::v1::ChangesRequest;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::data_client::DataClient;
+use meridian_proto::v1::diagnostics_client::DiagnosticsClient;
+use meridian_proto::v1::operations_client::OperationsClient;
 use meridian_proto::v1::prometheus_client::PrometheusClient;
 use meridian_proto::v1::tasks_client::TasksClient;
 use meridian_types::{Code, Failure, limits};
@@ -38,6 +40,9 @@ const HTTP2_GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0
 
 /// A channel that sends the command's token with each call.
 pub(crate) type RouterChannel = InterceptedService<Channel, BearerToken>;
+
+/// A client of the service `Operations`.
+pub(crate) type Operations = OperationsClient<RouterChannel>;
 
 /// The routers of a command, and how long to wait for them.
 #[derive(Debug)]
@@ -84,6 +89,23 @@ impl Server {
     /// Returns a client of the service for tasks.
     pub(crate) async fn tasks(&self) -> Result<TasksClient<RouterChannel>, CliError> {
         Ok(TasksClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
+    }
+
+    /// Returns a client of the router's `Diagnostics` service.
+    pub(crate) async fn diagnostics(&self) -> Result<DiagnosticsClient<RouterChannel>, CliError> {
+        Ok(DiagnosticsClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
+    }
+
+    /// Calls the router's `Operations` service. Each of its calls may be repeated, and is until its outcome is known.
+    pub(crate) async fn operate<R: Clone, T>(
+        &self,
+        method: impl AsyncFn(&mut Operations, R) -> Result<tonic::Response<T>, Status>,
+        request: R,
+    ) -> Result<T, CliError> {
+        let client = OperationsClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let by = self.deadline();
+        let call = async || self.change(method(&mut client.clone(), request.clone()), by).await;
+        Ok(until_settled(&self.env, by, call).await.map_err(about_release)?.into_inner())
     }
 
     /// Returns a session for a backup, a restore or a recovery, after a check that the router can be reached.
@@ -209,6 +231,14 @@ pub(crate) fn unreachable(causes: &[String]) -> CliError {
     let failure =
         Failure::new(Code::Unreachable, format!("no router could be reached at {}", causes.join("; nor at ")));
     CliError::with_help(failure, "start one with `meridian dev`, or name another with --server HOST:PORT")
+}
+
+/// Makes the failure of a call that routers have served since 0.4.
+pub(crate) fn about_release(failure: Failure) -> Failure {
+    match failure.code {
+        Code::NoSuchPath => Failure::new(Code::WrongVersion, "this command needs a router of release 0.4 or later"),
+        _ => failure,
+    }
 }
 
 /// Makes the error of a command that named a shard or a node. The help names the command that lists them.

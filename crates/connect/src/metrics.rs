@@ -172,7 +172,8 @@ pub(crate) async fn serve(env: &Env, address: &str, pipelines: Arc<[PipelineCont
         .route("/health", get(async || "pass\n"))
         .route("/ready", get(ready))
         .with_state(PipelineList { env: env.clone(), pipelines });
-    let served = serve_http(Arc::clone(&env.clock), listener, routes, Duration::ZERO, std::future::pending().boxed());
+    let served =
+        serve_http(Arc::clone(&env.clock), listener, routes, || Duration::ZERO, std::future::pending().boxed());
     env.spawn(served.map(|ended| ended.inspect_err(|error| tracing::error!(%error, "HTTP ended"))));
     Ok(())
 }

@@ -32,17 +32,20 @@ use crate::{Clock, Conn, Identity, Instant, Listener};
 /// Time for which a connection stays open while no byte moves.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
+/// Returns the time for which a connection may be silent. It follows timeouts that change while the server runs.
+type IdleLimit = Arc<dyn Fn() -> Duration + Send + Sync>;
+
 /// Serves `routes` until `stop` resolves and all requests are answered. Each request has the caller's [`Identity`] and
 /// an `Arc<HttpConnection>` as extensions, and a very long one has a [`UrlRest`].
-/// `request_max` is the longest time for which a request may be silent.
+/// `request_max` returns the longest time for which a request may be silent.
 pub async fn serve_http(
     clock: Arc<dyn Clock>,
     listener: Box<dyn Listener>,
     routes: Router,
-    request_max: Duration,
+    request_max: impl Fn() -> Duration + Send + Sync + 'static,
     stop: BoxFuture<'static, ()>,
 ) -> io::Result<()> {
-    let listener = HttpListener { listener, clock, idle_max: IDLE_MAX.max(request_max) };
+    let listener = HttpListener { listener, clock, idle_max: Arc::new(move || IDLE_MAX.max(request_max())) };
     let routes = routes.layer(from_fn(count_request)).into_make_service_with_connect_info::<HttpPeer>();
     axum::serve(listener, routes).with_graceful_shutdown(stop).await
 }
@@ -85,7 +88,7 @@ impl Connected<IncomingStream<'_, HttpListener>> for HttpPeer {
 struct HttpListener {
     listener: Box<dyn Listener>,
     clock: Arc<dyn Clock>,
-    idle_max: Duration,
+    idle_max: IdleLimit,
 }
 
 impl axum::serve::Listener for HttpListener {
@@ -96,7 +99,7 @@ impl axum::serve::Listener for HttpListener {
         loop {
             // The listener has logged an error.
             if let Ok(conn) = self.listener.accept().await {
-                return (TimedConn::new(conn, &self.clock, self.idle_max), ());
+                return (TimedConn::new(conn, &self.clock, Arc::clone(&self.idle_max)), ());
             }
         }
     }
@@ -110,7 +113,7 @@ impl axum::serve::Listener for HttpListener {
 struct TimedConn {
     conn: Conn,
     clock: Arc<dyn Clock>,
-    idle_max: Duration,
+    idle_max: IdleLimit,
     last_active: Instant,
     requests: Arc<HttpConnection>,
     /// Number of the last request of which a byte has arrived, and the deadline for its headers.
@@ -120,7 +123,7 @@ struct TimedConn {
 }
 
 impl TimedConn {
-    fn new(conn: Conn, clock: &Arc<dyn Clock>, idle_max: Duration) -> Self {
+    fn new(conn: Conn, clock: &Arc<dyn Clock>, idle_max: IdleLimit) -> Self {
         let now = clock.now();
         let first = now + OPENING_MAX;
         let requests = Arc::default();
@@ -141,7 +144,7 @@ impl TimedConn {
         if request == self.requests.begun.load(Ordering::Relaxed) {
             headers_by
         } else {
-            self.last_active + self.idle_max
+            self.last_active + (self.idle_max)()
         }
     }
 
@@ -244,7 +247,8 @@ mod tests {
         let slow = Arc::clone(&clock);
         let routes = Router::new().route("/", get(async move || slow.sleep(Duration::from_secs(30)).await));
         let listener = Box::new(OneConnection(Some(server)));
-        let serving = serve_http(Arc::clone(&clock), listener, routes, Duration::ZERO, std::future::pending().boxed());
+        let serving =
+            serve_http(Arc::clone(&clock), listener, routes, || Duration::ZERO, std::future::pending().boxed());
         crate::Tasks::real().spawn(serving);
         let began = clock.now();
         for (pause, part) in parts {

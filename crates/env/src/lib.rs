@@ -29,6 +29,7 @@ mod secret;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod tasks;
+mod telemetry;
 mod tls;
 mod usage;
 mod work;
@@ -58,12 +59,13 @@ pub use panics::{Panicked, abort_on_panic, is_panic_caught};
 pub use rng::{AmbientRng, Rng, ambient_rng};
 pub use secret::{Secret, SecretError, hash_secret};
 pub use tasks::{TaskSet, Tasks};
+pub use telemetry::{LogLine, ProcessLog, SPAN_TARGET, Telemetry, TraceSpan};
 pub use tls::{Handshake, PeerCertificate, Plaintext, Tls, TlsEndpoint, TlsError, TlsPurpose};
 pub use usage::Usage;
 pub use work::{Class, Work, run};
 pub use workers::{Worker, WorkerProcess, Workers};
 
-/// Access to everything outside the process.
+/// Access to everything outside the process. Wide because each part of that is a field.
 #[derive(Clone, Debug)]
 pub struct Env {
     /// Wall time for data, monotonic time for waiting.
@@ -88,6 +90,8 @@ pub struct Env {
     pub resident_bytes: fn() -> Option<u64>,
     /// Record of deletes, administrative changes and refused credentials.
     pub audit: AuditLog,
+    /// The log, the settings and the traces of the process.
+    pub telemetry: Arc<Telemetry>,
     /// Changes when the process is asked to read its certificates again at once.
     pub reload_requests: tokio::sync::watch::Sender<()>,
 }

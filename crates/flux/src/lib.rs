@@ -35,4 +35,4 @@ mod vector; // functions for rows, on whole columns
 pub use csv::Dialect;
 pub use row_expression::RowExpression;
 pub use run::FluxQuery;
-pub use task::{TaskOptionChange, TaskOptions};
+pub use task::{RenamedScript, TaskOptionChange, TaskOptions};

@@ -1,5 +1,6 @@
 //! Reads and changes the `option task` of a script. Its values are literals, so nothing of the script runs.
 
+mod buckets; // the rename of a database
 mod schedule; // the times of `every` and `cron`
 
 use std::ops::Range;
@@ -7,6 +8,7 @@ use std::ops::Range;
 use meridian_language_core::{Fault, Result, Span};
 use meridian_types::{Failure, Timestamp};
 
+pub use self::buckets::RenamedScript;
 use self::schedule::TaskSchedule;
 use crate::check;
 use crate::parse::parse;

@@ -103,6 +103,21 @@ impl ContinuousQuery {
         &self.definition
     }
 
+    /// Returns the query as it reads once the database `from` is called `to`; `None` if it does not name `from`.
+    pub fn renamed(&self, from: &str, to: &str) -> Option<ContinuousDefinition> {
+        let mut policies = self.source_policies().chain([self.target_policy()]);
+        if self.definition.database != from && !policies.any(|(database, _)| database == from) {
+            return None;
+        }
+        let rename = |name: &mut Name| *name = if **name == *from { to.into() } else { Arc::clone(name) };
+        let mut statement = self.statement.clone();
+        rename(&mut statement.database);
+        statement.target.database.iter_mut().for_each(rename);
+        rename_sources(&mut statement.select, &rename);
+        let (database, name) = (statement.database.to_string(), self.definition.name.clone());
+        Some(ContinuousDefinition { database, name, statement: statement.to_string() })
+    }
+
     /// Returns the database and the retention policy that it writes into.
     pub fn target_policy(&self) -> (&str, &str) {
         policy_of(&self.statement.target.database, &self.statement.target.policy)
@@ -229,6 +244,15 @@ fn qualify_sources(context: &Context, own: &str, select: &mut Select) -> Result<
         Source::MeasurementSource(named) => qualify(context, own, &mut named.database, &mut named.policy),
         Source::Select(inner) => qualify_sources(context, own, inner),
     })
+}
+
+fn rename_sources(select: &mut Select, rename: &impl Fn(&mut Name)) {
+    for source in &mut select.sources {
+        match source {
+            Source::MeasurementSource(named) => named.database.iter_mut().for_each(rename),
+            Source::Select(inner) => rename_sources(inner, rename),
+        }
+    }
 }
 
 /// Names the policy that is meant today, so that a later change of the default one does not affect the query.

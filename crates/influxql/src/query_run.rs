@@ -198,6 +198,11 @@ pub trait QueryRun: Send {
         Err(failure)
     }
 
+    /// Returns the failure that a complete run has written into its answer, in place of failing as a whole.
+    fn take_reported_failure(&mut self) -> Option<Failure> {
+        None
+    }
+
     /// True if any of its statements changes something. Such a query must not read stale data.
     fn has_changes(&self) -> bool {
         false

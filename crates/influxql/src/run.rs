@@ -80,6 +80,8 @@ struct InfluxqlRun {
     /// True if the query is short, and one `SELECT` without subqueries.
     is_simple: bool,
     has_changes: bool,
+    /// The error that was written into the answer.
+    reported: Option<Failure>,
     /// True if the last part was full before all rows at hand were used.
     has_rows_left: bool,
     is_done: bool,
@@ -192,6 +194,7 @@ impl InfluxqlRun {
             matches!(&statements[..], [(_, Statement::Select(select))] if select.sources.iter().all(is_measurement));
         Self {
             is_simple: query.is_short() && is_one,
+            reported: None,
             has_changes: statements.iter().any(|(_, statement)| is_change(statement)),
             writer: AnswerWriter::new(query.format, query.epoch, context.held.sibling()),
             query,
@@ -444,6 +447,10 @@ impl QueryRun for InfluxqlRun {
         }
     }
 
+    fn take_reported_failure(&mut self) -> Option<Failure> {
+        self.reported.take()
+    }
+
     fn has_changes(&self) -> bool {
         self.has_changes
     }
@@ -482,6 +489,7 @@ impl QueryRun for InfluxqlRun {
             return Err(failure);
         }
         self.writer.end(ResultEnd::Error(&failure.message));
+        self.reported = Some(failure);
         self.current = StatementRun::None;
         self.asked = None;
         self.statements = Enumerate::default();

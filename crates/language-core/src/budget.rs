@@ -51,6 +51,11 @@ impl QueryHandle {
         grown.map_err(|fault| fault.in_text(""))
     }
 
+    /// Returns the most memory that the query has asked for.
+    pub fn peak_bytes(&self) -> usize {
+        self.0.reservation.as_ref().map_or(0, Reservation::peak)
+    }
+
     /// True if the query has failed because others hold the pool.
     pub fn was_refused(&self) -> bool {
         self.0.reservation.as_ref().is_some_and(Reservation::was_refused)

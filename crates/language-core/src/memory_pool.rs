@@ -27,6 +27,8 @@ pub struct MemoryPool {
 pub(crate) struct Reservation {
     pool: Arc<MemoryPool>,
     bytes: AtomicUsize,
+    /// The most that was asked for, not rounded.
+    peak: AtomicUsize,
     has_overdraft: AtomicBool,
     was_refused: AtomicBool,
 }
@@ -48,6 +50,7 @@ impl Reservation {
         Self {
             pool,
             bytes: AtomicUsize::new(0),
+            peak: AtomicUsize::new(0),
             has_overdraft: AtomicBool::new(false),
             was_refused: AtomicBool::new(false),
         }
@@ -55,6 +58,9 @@ impl Reservation {
 
     /// Grows to `bytes`, unless it is that large already. Fails if other queries leave no room for that.
     pub(crate) fn grow_to(&self, bytes: usize) -> Result<()> {
+        if bytes > self.peak() {
+            self.peak.store(bytes, Ordering::Relaxed);
+        }
         let (own, bytes_max) = (self.bytes.load(Ordering::Relaxed), self.pool.bytes_max);
         let more = (bytes - bytes % UNIT_BYTES).saturating_sub(own);
         if more == 0 {
@@ -72,6 +78,10 @@ impl Reservation {
         }
         self.bytes.fetch_add(more, Ordering::Relaxed);
         Ok(())
+    }
+
+    pub(crate) fn peak(&self) -> usize {
+        self.peak.load(Ordering::Relaxed)
     }
 
     pub(crate) fn was_refused(&self) -> bool {

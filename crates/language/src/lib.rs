@@ -4,7 +4,7 @@
 //! Pure: waits for nothing, reads no clock, and holds no more memory than its limit. Each language is a crate of its
 //! own, and this one names all that a driver needs of them.
 
-pub use meridian_flux::{Dialect, FluxQuery, RowExpression, TaskOptionChange, TaskOptions};
+pub use meridian_flux::{Dialect, FluxQuery, RenamedScript, RowExpression, TaskOptionChange, TaskOptions};
 pub use meridian_influxql::{Change, FoundRow, OutputRow, QueryRun, RunRequest, StepLeaf};
 pub use meridian_influxql::{ContinuousQuery, ContinuousTask, Format, InfluxqlQuery, SeriesStarts};
 pub use meridian_language_core::{

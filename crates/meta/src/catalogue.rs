@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::{
-    Authentication, ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId, ReplicaId,
-    ShardId, Timestamp,
+    Authentication, ClusterRoles, ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId,
+    ReplicaId, RestoreId, SettingOverride, ShardId, Timestamp, TokenHash,
 };
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,7 @@ use crate::fences::Fences;
 use crate::fields::{FieldRecord, FieldTypes, Fields};
 use crate::metric_settings::StoredMetricSettings;
 use crate::moves::Moves;
+use crate::names::StoredNames;
 use crate::place::voters;
 use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
 use crate::policies::StoredPolicies;
@@ -194,6 +195,10 @@ pub struct Catalogue {
     pub(crate) tasks: StoredTasks,
     pub(crate) task_runs: StoredTaskRuns,
     pub(crate) cold: StoredColdSettings,
+    pub(crate) names: StoredNames,
+    pub(crate) overrides: Vec<SettingOverride>,
+    /// Roles on the cluster of the tokens of restores that are under way.
+    pub(crate) staged_roles: BTreeMap<RestoreId, BTreeMap<TokenHash, ClusterRoles>>,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -240,6 +245,9 @@ impl Default for Catalogue {
             continuous_progress: Vec::new(),
             metric_settings: StoredMetricSettings::default(),
             cold: StoredColdSettings::default(),
+            names: StoredNames::default(),
+            overrides: Vec::new(),
+            staged_roles: BTreeMap::new(),
             rule_files: StoredRuleFiles::default(),
             rule_progress: Vec::new(),
             protected_windows: StoredProtectedWindows::default(),
@@ -314,7 +322,7 @@ impl Catalogue {
         &self.placements
     }
 
-    /// Returns all live databases.
+    /// Returns all stored databases that have rows, also those that are [retained](Catalogue::retained) after a drop.
     pub fn databases(&self) -> &BTreeMap<DatabaseId, Database> {
         &self.databases
     }

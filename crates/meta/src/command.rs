@@ -382,6 +382,12 @@ pub enum Command {
     Tasks(TaskChange),
     /// Changes the settings of the cold tier.
     Cold(crate::ColdChange),
+    /// Renames, drops or undrops a database.
+    Names(crate::NameChange),
+    /// Changes the overrides of settings, at this time.
+    Overrides(crate::OverrideChange, Timestamp),
+    /// Adds a token with roles on the cluster, or changes one.
+    Tokens(crate::TokenChange),
 }
 
 impl Command {
@@ -396,7 +402,9 @@ impl Command {
                     | RestoreStage::RuleFile(..)
                     | RestoreStage::ProtectedWindows(..)
                     | RestoreStage::Task(..)
-                    | RestoreStage::Cold(_),
+                    | RestoreStage::Cold(_)
+                    | RestoreStage::DropGrace(..)
+                    | RestoreStage::ClusterRoles(..),
                 ),
             ) => ClusterVersion::V0_4,
             Self::WithdrawBorder { .. } | Self::StepResize { step: ResizeStep::Withdraw(_), .. } => {
@@ -445,6 +453,7 @@ impl Command {
             | Self::Continuous(_) => ClusterVersion::V0_3,
             Self::RepairCutoffs { .. } | Self::SetMetricSettings(..) | Self::RuleFiles(_) => ClusterVersion::V0_4,
             Self::ProtectWindows(_) | Self::Tasks(_) | Self::Cold(_) => ClusterVersion::V0_4,
+            Self::Names(_) | Self::Overrides(..) | Self::Tokens(_) => ClusterVersion::V0_4,
         }
     }
 

@@ -62,8 +62,8 @@ impl ContinuousRefusal {
 /// The section of the catalogue with the continuous queries.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct ContinuousQueries {
-    last_id: ContinuousQueryId,
-    all: BTreeMap<ContinuousQueryId, ContinuousDefinition>,
+    pub(crate) last_id: ContinuousQueryId,
+    pub(crate) all: BTreeMap<ContinuousQueryId, ContinuousDefinition>,
 }
 
 impl Catalogue {
@@ -112,6 +112,7 @@ impl Catalogue {
                 self.continuous.last_id.0 = self.continuous.last_id.0.saturating_add(1);
                 self.continuous.all.insert(self.continuous.last_id, definition.clone());
                 self.change([Section::ContinuousQueries]);
+                self.note_texts_changed();
                 return Ok(());
             }
         };

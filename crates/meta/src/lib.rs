@@ -18,6 +18,8 @@ mod fences; // changes that shards must enforce
 mod fields; // types of fields, and their log
 mod metric_settings; // the translation of the metrics of each database
 mod moves; // moves of replicas to other nodes
+mod names; // renames, and the grace period of drops
+mod overrides; // settings that change while processes run
 mod place; // nodes for the replicas of each shard
 mod placement; // rules for where replicas are
 mod plan; // moves that the cluster makes by itself
@@ -48,6 +50,8 @@ pub use drains::Drain;
 pub use fences::Fence;
 pub use fields::{FieldRecord, FieldTypes};
 pub use moves::{Move, MovePhase, MoveReason, MoveStep};
+pub use names::{NameChange, NameRefusal, RenamedReferences, RetainedDatabase};
+pub use overrides::OverrideChange;
 pub use placement::{Apart, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementChange, Rules, Shortage, Voters};
 pub use plan::{
     Plan, PlannedMove, Reports, ShardUsage, StuckMove, Verdict, explain, lost, plan, preview, spread_leaders,
@@ -62,3 +66,4 @@ pub use rule_files::{RuleFileChange, RuleFileRefusal};
 pub use saved::{SavedDatabase, SavedPolicy, field_list, is_readable_as};
 pub use sections::Change;
 pub use tasks::{TaskChange, TaskRefusal};
+pub use tokens::TokenChange;

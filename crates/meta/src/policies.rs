@@ -1,5 +1,6 @@
-//! Applies changes of retention policies. Keeps one rule: every stored database is a policy of exactly one database,
-//! and the default policy is stored under that database's name. Before cluster version 0.3 there are only databases.
+//! Applies changes of retention policies. Keeps one rule: every stored database that is not dropped is a policy of
+//! exactly one database, and the default policy is stored under that database's name. Before cluster version 0.3 there
+//! are only databases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +58,7 @@ impl Catalogue {
                     self.alter_database(&stored, (Some(retention), None), now, &[])?;
                 }
                 PolicyStep::SetDefault(policy) => self.set_default(database, &policy),
-                PolicyStep::Drop(stored) => _ = self.drop_policy(&stored),
+                PolicyStep::Drop(stored) => _ = self.drop_policy(&stored, Some(now)),
                 PolicyStep::NameDefault(name) => self.name_default(database, name),
                 PolicyStep::Detach(stored) => {
                     self.unlist(&stored);
@@ -69,10 +70,15 @@ impl Catalogue {
         Ok(Reply::Pending(before))
     }
 
-    /// Drops a database with all its policies, or the one policy that `name` means.
-    pub(crate) fn drop_with_policies(&mut self, name: &str) -> Result<Reply, Refused> {
+    /// Drops a database with all its policies, or the one policy that `name` means. A grace period counts from `now`,
+    /// which the command of clusters before 0.4 does not have.
+    pub(crate) fn drop_with_policies(&mut self, name: &str, now: Option<Timestamp>) -> Result<Reply, Refused> {
         let mut ids = self.policy_ids(name);
+        if now.is_some_and(|now| self.retain_database(name, now)) {
+            return Ok(Reply::Pending(ids));
+        }
         if self.policies.names.0.remove(name).is_some() {
+            self.forget_grace(name);
             self.policies.vacant.remove(name);
             if self.limits.remove(name).is_some() {
                 self.changed.insert(Section::Limits);
@@ -83,7 +89,7 @@ impl Catalogue {
             self.drop_rule_files(|file| file.database == name);
         } else {
             let stored = self.database(name).ok_or_else(|| Refused::NoDatabase(name.to_owned()))?.name.clone();
-            ids.extend(self.drop_policy(&stored));
+            ids.extend(self.drop_policy(&stored, now));
         }
         self.change([Section::Policies]);
         Ok(Reply::Pending(ids))
@@ -95,7 +101,7 @@ impl Catalogue {
         self.list(database, Policy { name: default, stored_as: database.to_owned() });
     }
 
-    fn list(&mut self, database: &str, policy: Policy) {
+    pub(crate) fn list(&mut self, database: &str, policy: Policy) {
         let empty = DatabasePolicies { default: policy.name.clone(), all: Vec::new() };
         self.policies.names.0.entry(database.to_owned()).or_insert(empty).all.push(policy);
         self.policies.vacant.remove(database);
@@ -103,7 +109,7 @@ impl Catalogue {
     }
 
     /// Removes a stored database from the policies of its database.
-    fn unlist(&mut self, stored: &str) {
+    pub(crate) fn unlist(&mut self, stored: &str) {
         let Some(settings) = self.stored(stored).cloned() else { return };
         for (database, known) in &mut self.policies.names.0 {
             if known.all.extract_if(.., |policy| policy.stored_as == stored).count() > 0 && known.all.is_empty() {
@@ -139,10 +145,12 @@ impl Catalogue {
         Ok(())
     }
 
-    fn drop_policy(&mut self, stored: &str) -> Option<DatabaseId> {
+    fn drop_policy(&mut self, stored: &str, now: Option<Timestamp>) -> Option<DatabaseId> {
         let id = self.stored(stored)?.id;
-        self.unlist(stored);
-        self.remove_database(id);
+        if !now.is_some_and(|now| self.retain_policy(stored, now)) {
+            self.unlist(stored);
+            self.remove_database(id);
+        }
         Some(id)
     }
 
@@ -175,7 +183,8 @@ impl Catalogue {
 
     /// Describes a broken rule, for a catalogue that was read.
     pub(crate) fn wrong_policy(&self) -> Option<&'static str> {
-        let stored = self.databases.values().filter(|_| self.has_policies());
+        let retained = self.retained_ids();
+        let stored = self.databases.values().filter(|stored| self.has_policies() && !retained.contains(&stored.id));
         let mut unlisted: BTreeSet<&String> = stored.map(|stored| &stored.name).collect();
         for (database, known) in &self.policies().0 {
             for policy in &known.all {

@@ -29,7 +29,7 @@ impl Catalogue {
     }
 
     /// Adds to those of a query, if that still exists.
-    fn protect_windows(&mut self, query: ContinuousQueryId, added: &ProtectedWindows) {
+    pub(crate) fn protect_windows(&mut self, query: ContinuousQueryId, added: &ProtectedWindows) {
         let known = self.protected_windows.all.get(&query).cloned().unwrap_or_default();
         let mut next = known.clone();
         next.add(added);

@@ -449,4 +449,7 @@ pub enum Refused {
     /// Settings of the cold tier that cannot be changed.
     #[error("{0}")]
     Cold(crate::ColdRefusal),
+    /// A name of a database that cannot be changed.
+    #[error("{0}")]
+    Names(crate::NameRefusal),
 }

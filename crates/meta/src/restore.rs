@@ -71,6 +71,10 @@ pub enum RestoreStage {
     Task(TaskId, Box<Task>, TaskProgress),
     /// The settings of the cold tier. Since 0.4.
     Cold(crate::ColdSettings),
+    /// The grace period of the staged database with this name. Since 0.4.
+    DropGrace(String, meridian_types::Duration),
+    /// The roles on the cluster of a staged token. Since 0.4.
+    ClusterRoles(TokenHash, meridian_types::ClusterRoles),
 }
 
 impl RestoreStage {
@@ -186,7 +190,10 @@ impl Catalogue {
         match (&name, self.policies().0.keys().next()) {
             (Some(name), _) => self.check_not_restoring(None).and_then(|()| self.check_free_name(name))?,
             (None, Some(existing)) => return Err(Refused::NotEmpty(existing.clone())),
-            (None, None) => self.placements.keys().try_for_each(|name| self.check_not_resizing(name))?,
+            (None, None) => {
+                self.check_nothing_retained()?;
+                self.placements.keys().try_for_each(|name| self.check_not_resizing(name))?;
+            }
         }
         self.abort_restores(|earlier| name.is_none() || earlier.name == name);
         self.restores.pending.insert(id, PendingRestore { name, ..PendingRestore::default() });
@@ -216,8 +223,10 @@ impl Catalogue {
             RestoreStage::MetricSettings(name, _) => return Err(Refused::NoDatabase(name.clone())),
             RestoreStage::RuleFile(name, file) => self.stage_rule_file(id, name, file),
             RestoreStage::ProtectedWindows(query, windows) => self.stage_protected_windows(id, query, windows),
+            RestoreStage::DropGrace(name, grace) => self.stage_grace(id, name, *grace),
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
             RestoreStage::Task(task_id, task, progress) => self.stage_task(id, *task_id, task, progress),
+            RestoreStage::ClusterRoles(hash, roles) => self.stage_cluster_roles(id, *hash, *roles),
             RestoreStage::Cold(settings) => self.stage_cold_settings(id, settings),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
@@ -243,14 +252,17 @@ impl Catalogue {
         }
         let rule_files = self.take_staged_rule_files(id);
         self.load_rule_files(rule_files)?;
-        for (hash, token) in &restore.tokens {
-            match self.create_token(*hash, token) {
+        let cluster_roles = self.take_staged_cluster_roles(id);
+        for (hash, mut token) in restore.tokens.clone() {
+            token.roles.cluster = cluster_roles.get(&hash).copied().unwrap_or_default();
+            match self.create_token(hash, &token) {
                 Ok(_) | Err(Refused::TokenExists(_) | Refused::SecretInUse(_)) => {}
                 Err(refused) => return Err(refused),
             }
         }
         restore.continuous_queries.iter().try_for_each(|query| self.create_continuous(query))?;
         self.end_staged_protected_windows(id, true);
+        self.end_staged_graces(id, true);
         self.end_staged_cold_settings(id, true);
         self.publish_staged_tasks(id)
     }
@@ -259,6 +271,8 @@ impl Catalogue {
         self.take_staged_metric_settings(id);
         self.take_staged_rule_files(id);
         self.end_staged_protected_windows(id, false);
+        self.end_staged_graces(id, false);
+        self.take_staged_cluster_roles(id);
         self.end_staged_cold_settings(id, false);
         self.drop_staged_tasks(id);
         match self.end_restore(id, false) {

@@ -95,8 +95,16 @@ impl Catalogue {
         self
     }
 
-    /// Encodes the catalogue without what each backup changes, so that backups can share the file.
-    pub fn encode_for_backup(mut self) -> Vec<u8> {
+    /// Encodes the catalogue as a backup has it.
+    pub fn encode_for_backup(self) -> Vec<u8> {
+        self.for_backup().encode()
+    }
+
+    /// Leaves out what each backup changes, so that backups can share the file.
+    #[must_use]
+    pub fn for_backup(mut self) -> Self {
+        self.forget_name_requests();
+        self.overrides.clear();
         self.counters.version = 0;
         self.last_backup = None;
         self.continuous_progress.clear();
@@ -104,7 +112,7 @@ impl Catalogue {
         self.forget_task_runs();
         // They name versions.
         self.drains.clear();
-        self.encode()
+        self
     }
 
     /// Returns an id that is greater than those of all databases so far.

@@ -55,6 +55,9 @@ pub(crate) enum Section {
     Tasks,
     TaskRuns,
     Cold,
+    Names,
+    Overrides,
+    ClusterRoles,
     Field(u64),
 }
 
@@ -72,7 +75,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 28] = [
+    const LATER: [Self; 31] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -101,6 +104,9 @@ impl Section {
         Self::Tasks,
         Self::TaskRuns,
         Self::Cold,
+        Self::Names,
+        Self::Overrides,
+        Self::ClusterRoles,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -142,6 +148,9 @@ impl Section {
             Self::Tasks => b"tasks".to_vec(),
             Self::TaskRuns => b"task-runs".to_vec(),
             Self::Cold => b"cold".to_vec(),
+            Self::Names => b"names".to_vec(),
+            Self::Overrides => b"overrides".to_vec(),
+            Self::ClusterRoles => b"cluster-roles".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -171,6 +180,27 @@ impl Catalogue {
     pub fn take_changes(&mut self) -> Vec<Change> {
         let changed = std::mem::take(&mut self.changed);
         changed.into_iter().map(|section| (section.key(), self.section(section))).collect()
+    }
+
+    /// Encodes the sections in which this catalogue differs from an earlier one; `None` if there are none.
+    pub fn encode_changes(&self, earlier: &Self) -> Option<Vec<u8>> {
+        let mut old: StoredSections = earlier.sections().into_iter().collect();
+        let differing = self.sections().into_iter().filter(|(key, value)| old.remove(key).as_ref() != Some(value));
+        let mut changes: Vec<Change> = differing.map(|(key, value)| (key, Some(value))).collect();
+        changes.extend(old.into_keys().map(|key| (key, None)));
+        (!changes.is_empty()).then(|| codec::encode(&changes))
+    }
+
+    /// Returns the catalogue after the changes that [`Catalogue::encode_changes`] wrote, oldest first.
+    pub fn with_changes(&self, all: &[impl AsRef<[u8]>]) -> Result<Self, DecodeError> {
+        let mut sections: StoredSections = self.sections().into_iter().collect();
+        for changes in all {
+            for (key, value) in decode::<Vec<Change>>(changes.as_ref())? {
+                sections.remove(&key);
+                sections.extend(value.map(|value| (key, value)));
+            }
+        }
+        Self::from_sections(sections)
     }
 
     /// Reads the sections of a store, in any order. An empty store gives the catalogue before the cluster is
@@ -218,8 +248,12 @@ impl Catalogue {
             tasks: take_later(&mut rest, Section::Tasks)?,
             task_runs: take_later(&mut rest, Section::TaskRuns)?,
             cold: take_later(&mut rest, Section::Cold)?,
+            names: take_later(&mut rest, Section::Names)?,
+            overrides: take_later(&mut rest, Section::Overrides)?,
+            staged_roles: BTreeMap::new(),
             changed: BTreeSet::new(),
         };
+        catalogue.load_cluster_roles(take_later(&mut rest, Section::ClusterRoles)?);
         let mut records = Vec::new();
         for (key, value) in rest {
             if !key.starts_with(b"field/") {
@@ -300,6 +334,11 @@ impl Catalogue {
             Section::TaskRuns => codec::encode(&self.task_runs),
             Section::Cold if self.cold == Default::default() => return None,
             Section::Cold => codec::encode(&self.cold),
+            Section::Names if self.names == Default::default() => return None,
+            Section::Names => codec::encode(&self.names),
+            Section::Overrides if self.overrides.is_empty() => return None,
+            Section::Overrides => codec::encode(&self.overrides),
+            Section::ClusterRoles => codec::encode(&self.stored_cluster_roles()?),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }
@@ -346,6 +385,7 @@ impl Catalogue {
         self.wrong_resize()
             .or_else(|| self.wrong_reader())
             .or_else(|| self.wrong_continuous())
+            .or_else(|| self.wrong_name())
             .map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
         ensure(self.fields.len() as u64 == fields, "field records are missing")?;
         ensure(self.fields.since(next_field).next().is_none(), "a field number was never given")?;

@@ -121,6 +121,9 @@ impl Catalogue {
         };
         if is_changed.map_err(Refused::Tasks)? {
             self.note_tasks_changed();
+            if matches!(change, TaskChange::Put { .. }) {
+                self.note_texts_changed();
+            }
         }
         Ok(Reply::Done)
     }
@@ -165,6 +168,18 @@ impl Catalogue {
         }
         self.tasks.all.insert(id, task);
         self.task_runs.all.entry(id).or_default().merge(progress);
+        Ok(())
+    }
+
+    /// Replaces the scripts of those tasks that still exist.
+    pub(crate) fn rewrite_tasks(&mut self, scripts: &[(TaskId, String)]) -> Result<(), Refused> {
+        for (id, script) in scripts {
+            let Some(mut task) = self.tasks.all.get(id).cloned() else { continue };
+            task.definition.flux.clone_from(script);
+            task.revision = task.revision.saturating_add(1);
+            self.insert_task(*id, task, &TaskProgress::default()).map_err(Refused::Tasks)?;
+            self.note_tasks_changed();
+        }
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::{FutureExt, Stream, StreamExt};
-use meridian_env::{Class, Env, Halt};
+use meridian_env::{Class, Env, Halt, trace_span};
 use meridian_types::LogIndex;
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
@@ -125,6 +125,8 @@ impl Adapter {
         is_behind: bool,
     ) -> Result<(), Halt> {
         let span = tracing::debug_span!("apply", group = %self.spec.group, replica = %self.spec.replica);
+        let requests = entries.iter().map(|entry| entry.header.request);
+        let _traced = self.log.traced.begin(requests, |env, parent| trace_span!(env, Some(parent), "apply"));
         if self.env.work.allows_inline() {
             let mut answer = |place, reply| waiting.answer(self.machine.position(), place, reply);
             if let Some(applied) = span.in_scope(|| self.machine.try_apply(&entries, &mark, &mut answer)) {
@@ -287,7 +289,12 @@ mod tests {
     async fn only_quick_entries_of_an_unlocked_machine_are_applied_inline() {
         let env = meridian_env::real::env().expect("threads start");
         let jobs = Jobs::new(FakeMachine::default(), env.clone(), watch::Sender::new(None));
-        let log = LogLink { synced: watch::channel(Ok(2)).1, committed: Arc::default(), uncache: Box::new(drop) };
+        let log = LogLink {
+            synced: watch::channel(Ok(2)).1,
+            committed: Arc::default(),
+            traced: Arc::default(),
+            uncache: Box::new(drop),
+        };
         let spec = GroupSpec { group: GroupId(1), incarnation: Incarnation(1), replica: ReplicaId(1) };
         let adapter = Adapter::open(spec, Arc::clone(&jobs) as _, env, log).expect("it has no mark");
         let apply = |payload: &'static [u8]| {

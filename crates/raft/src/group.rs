@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Class, Elapsed, Env, Halt, Instant, deadline};
-use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId};
+use meridian_env::{Class, Elapsed, Env, Halt, Instant, Trace, deadline};
+use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId, RequestId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, InitializeError, RaftError};
 use openraft::{Instant as _, Raft, ServerState};
@@ -26,7 +26,8 @@ use crate::progress::Progress;
 use crate::read::freshness::Freshness;
 use crate::run::Run;
 use crate::snapshot::SnapshotStaging;
-use crate::tail::{LogPin, LogReader};
+use crate::tail::{LogPin, LogPins, LogReader};
+use crate::traced::TracedEntry;
 use crate::types::{Command, LogId, Member, TypeConfig};
 
 /// A flush waits until openraft knows its snapshot, for at most so many steps of this length.
@@ -98,7 +99,7 @@ struct Shared<M> {
     run_lock: Mutex<()>,
     progress: Progress,
     pace: Pace,
-    log_pin: LogPin,
+    log_pins: LogPins,
     freshness: parking_lot::Mutex<Freshness>,
 }
 
@@ -125,8 +126,8 @@ impl<M: Machine> std::fmt::Debug for Group<M> {
 
 impl<M: Machine> Group<M> {
     pub(crate) fn new(spec: GroupSpec, parts: Parts<M>, run: Run) -> Self {
-        let (run_lock, progress, pace, log_pin, freshness) = Default::default();
-        let shared = Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace, log_pin, freshness });
+        let (run_lock, progress, pace, log_pins, freshness) = Default::default();
+        let shared = Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace, log_pins, freshness });
         let group = Self { spec, shared };
         group.watch();
         group
@@ -335,28 +336,29 @@ impl<M: Machine> Group<M> {
     /// Purges log entries that the machine's files cover. Keeps about `keep_bytes` of them, so that slow followers do
     /// not need a snapshot. Within a bound, also keeps the entries that a replica needs next which answers, or which
     /// gets a snapshot. Otherwise one that catches up could be overtaken again and again. Only a `keep_bytes` of 0
-    /// purges while there is a [`LogReader`].
+    /// purges what a [`LogPin`] keeps.
     pub async fn purge(&self, keep_bytes: u64) -> Result<(), Halt> {
-        if keep_bytes > 0 && self.is_log_pinned() {
-            return Ok(());
-        }
         let Some(mut upto) = self.log().index_keeping(keep_bytes) else { return Ok(()) };
         let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
         if let Some(needed_after) = sent.into_iter().chain(self.slowest_follower(DiskLevel::Exhausted)).min() {
             let bound = self.log().index_keeping(keep_bytes.saturating_mul(TAILS_MAX));
             upto = upto.min(bound.map_or(needed_after, |bound| bound.max(needed_after)));
         }
-        self.purge_flushed(upto).await
+        if keep_bytes > 0 { self.purge_unpinned(upto).await } else { self.purge_flushed(upto).await }
     }
 
     /// Purges all entries that the machine's files cover, except those that a replica needs next and can take now.
     pub async fn trim(&self) -> Result<(), Halt> {
-        if self.is_log_pinned() {
-            return Ok(());
-        }
         let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
         let needed_after = sent.into_iter().chain(self.slowest_follower(DiskLevel::Full)).min();
-        self.purge_flushed(needed_after.unwrap_or(u64::MAX)).await
+        self.purge_unpinned(needed_after.unwrap_or(u64::MAX)).await
+    }
+
+    async fn purge_unpinned(&self, upto: u64) -> Result<(), Halt> {
+        match self.shared.log_pins.first_kept() {
+            Some(LogIndex(0)) => Ok(()),
+            kept => self.purge_flushed(kept.map_or(upto, |kept| upto.min(kept.0 - 1))).await,
+        }
     }
 
     /// Purges the entries up to `upto`, as far as the machine's files cover them.
@@ -383,12 +385,23 @@ impl<M: Machine> Group<M> {
 
     /// Returns a reader of the log, which delays purges.
     pub fn pin_log(&self) -> LogReader {
-        LogReader::new(self.log().clone(), self.shared.log_pin.clone())
+        LogReader::new(self.log().clone(), self.pin_log_from(LogIndex(0)))
     }
 
-    /// True while there is a [`LogReader`], so that a flush frees nothing of the log.
+    /// Delays the purge of the entries from this one on.
+    pub fn pin_log_from(&self, index: LogIndex) -> LogPin {
+        self.shared.log_pins.add(index)
+    }
+
+    /// True while a pin keeps the oldest entry of the log, so that a flush frees nothing of it.
     pub fn is_log_pinned(&self) -> bool {
-        self.shared.log_pin.is_held()
+        let first = || self.log().state().purged.map_or(0, |(purged, _)| purged + 1);
+        self.shared.log_pins.first_kept().is_some_and(|kept| kept.0 <= first())
+    }
+
+    /// Records spans below `parent` while the entry with this request id is synced and applied here.
+    pub fn trace_entry(&self, request: RequestId, parent: &Trace) -> TracedEntry {
+        self.log().traced.add(self.env(), request, parent)
     }
 
     /// Returns the bytes of the entries in the log.

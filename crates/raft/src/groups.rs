@@ -270,6 +270,11 @@ impl Groups {
         self.log.keep_short(level >= DiskLevel::Low);
     }
 
+    /// Changes the speed at which this node sends snapshots and the files of backups.
+    pub fn set_snapshot_rate(&self, bytes_per_second: u64) {
+        self.transfers.set_rate(bytes_per_second);
+    }
+
     /// Returns the bytes of snapshots that this node has sent since it started.
     pub fn snapshot_bytes_sent(&self) -> u64 {
         self.transfers.sent_bytes()

@@ -69,6 +69,7 @@ mod service;
 mod snapshot;
 mod storage;
 mod tail; // reads the log for backups
+mod traced; // entries of traced requests
 mod types;
 mod wire;
 
@@ -89,4 +90,5 @@ pub use membership::{Members, MembershipError, MembershipId, Others, Successor};
 pub use memory::MemoryShortage;
 pub use read::{FailedRead, ReadError, UnconfirmedReads};
 pub use snapshot::{fuzz_offer, is_file_name};
-pub use tail::{LogReader, LogTail, TailError, decode_tail};
+pub use tail::{LogPin, LogReader, LogTail, TailError, decode_tail};
+pub use traced::TracedEntry;

@@ -6,7 +6,7 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use meridian_env::Halt;
+use meridian_env::{Halt, trace_span};
 use meridian_types::limits;
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use crate::entry;
 use crate::log::{GroupLog, LogEntry};
+use crate::traced::TracedEntries;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// First index that is not known to be synced, or the reason why no more entries will be. A truncation lowers it,
@@ -31,6 +32,7 @@ pub(crate) struct LogLink {
     pub(crate) committed: Arc<AtomicU64>,
     /// Calls [`GroupLog::uncache`].
     pub(crate) uncache: Box<dyn Fn(Range<u64>) + Send + Sync>,
+    pub(crate) traced: Arc<TracedEntries>,
 }
 
 /// A [`GroupLog`] with the interface of openraft. Clones share it.
@@ -55,7 +57,12 @@ impl Storage {
 
     pub(crate) fn link(&self) -> LogLink {
         let (log, committed) = (self.log.clone(), Arc::clone(&self.committed));
-        LogLink { synced: self.synced.subscribe(), committed, uncache: Box::new(move |range| log.uncache(range)) }
+        LogLink {
+            synced: self.synced.subscribe(),
+            committed,
+            traced: Arc::clone(&log.traced),
+            uncache: Box::new(move |range| log.uncache(range)),
+        }
     }
 
     /// Returns the callback for the sync of all entries before `next`. It records the new progress, or the failure.
@@ -152,15 +159,22 @@ impl RaftLogStorage<TypeConfig> for Storage {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let mut spans = Vec::new();
         let entries: Vec<LogEntry> = entries
             .into_iter()
             .map(|entry| {
+                if let crate::types::Payload::Normal(command) = &entry.payload {
+                    let requests = std::iter::once(command.header.request);
+                    spans
+                        .extend(self.log.traced.begin(requests, |env, parent| trace_span!(env, Some(parent), "fsync")));
+                }
                 let (head, payload) = entry::encode(&entry);
                 LogEntry { index: entry.log_id_parts().1, head, payload }
             })
             .collect();
         let done = self.raise_synced(entries.last().map_or(0, |entry| entry.index + 1));
         let done = move |result: Result<(), Halt>| {
+            drop(spans);
             done(&result);
             callback.io_completed(result.map_err(io::Error::other));
         };

@@ -2,11 +2,12 @@
 //! `docs/internals/formats/backup.md`. Never changes the log.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use meridian_env::Halt;
 use meridian_types::{LogIndex, LogPosition, Mutant, ReplicaId};
+use parking_lot::Mutex;
 
 use crate::entry::{self, EntryError, HEAD_BYTES};
 use crate::log::GroupLog;
@@ -24,13 +25,27 @@ pub struct LogReader {
     _pin: LogPin,
 }
 
-/// Counts the readers of a log, each of which has a clone.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct LogPin(Arc<()>);
+/// The pins of one replica's log.
+#[derive(Default, Debug)]
+pub(crate) struct LogPins(Mutex<Vec<Weak<LogIndex>>>);
 
-impl LogPin {
-    pub(crate) fn is_held(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
+/// Keeps the entries of a log from an index on, until its last clone is dropped.
+#[derive(Clone, Default, Debug)]
+pub struct LogPin {
+    _from: Arc<LogIndex>,
+}
+
+impl LogPins {
+    pub(crate) fn add(&self, from: LogIndex) -> LogPin {
+        let (from, mut all) = (Arc::new(from), self.0.lock());
+        all.retain(|pin| pin.strong_count() > 0);
+        all.push(Arc::downgrade(&from));
+        LogPin { _from: from }
+    }
+
+    /// Returns the first entry that a pin keeps.
+    pub(crate) fn first_kept(&self) -> Option<LogIndex> {
+        self.0.lock().iter().filter_map(|pin| pin.upgrade().map(|from| *from)).min()
     }
 }
 
@@ -67,6 +82,11 @@ impl LogReader {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         self.log.append(Vec::new(), Box::new(move |result| drop(sender.send(result))));
         receiver.await.unwrap_or_else(|_| Err(Halt::new("the log's writer task was stopped")))
+    }
+
+    /// True if this entry was in the log, and no longer is.
+    pub fn is_purged(&self, index: LogIndex) -> bool {
+        self.log.state().purged.is_some_and(|(purged, _)| index.0 <= purged)
     }
 
     /// Returns the last entry, committed or not. It may be purged.

@@ -50,12 +50,69 @@ pub struct Roles {
     pub write: BTreeSet<String>,
     /// Databases that it may delete rows from.
     pub delete: BTreeSet<String>,
+    /// The roles on the cluster as a whole. They are stored apart, because the others have the format of 0.3.
+    #[serde(skip)]
+    pub cluster: ClusterRoles,
+}
+
+/// The roles of a token that concern no single database. Stored.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct ClusterRoles {
+    /// True if the token may create backups, and so read all rows.
+    pub backup: bool,
+    /// True if the token may see the status of the cluster.
+    pub monitor: bool,
+}
+
+/// A change of some roles. `None` leaves one as it is. Stored.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct RolesChange {
+    /// True also removes the roles that this change does not name.
+    pub is_admin: Option<bool>,
+    /// The databases of the roles to read, write and delete, in this order.
+    pub databases: [Option<BTreeSet<String>>; 3],
+    /// As in [`ClusterRoles`].
+    pub backup: Option<bool>,
+    /// As in [`ClusterRoles`].
+    pub monitor: Option<bool>,
+}
+
+impl ClusterRoles {
+    /// Neither role.
+    pub const NONE: Self = Self { backup: false, monitor: false };
+
+    /// Returns the names of those that are given, which are also those of their flags.
+    fn names(self) -> impl Iterator<Item = &'static str> {
+        [(self.backup, "backup"), (self.monitor, "monitor")].into_iter().filter_map(|(has, name)| has.then_some(name))
+    }
 }
 
 impl Roles {
     /// The roles of an admin.
-    pub const ADMIN: Self =
-        Self { is_admin: true, read: BTreeSet::new(), write: BTreeSet::new(), delete: BTreeSet::new() };
+    pub const ADMIN: Self = Self {
+        is_admin: true,
+        read: BTreeSet::new(),
+        write: BTreeSet::new(),
+        delete: BTreeSet::new(),
+        cluster: ClusterRoles::NONE,
+    };
+
+    /// Returns the roles after a change. They may be invalid.
+    #[must_use]
+    pub fn changed(&self, change: &RolesChange) -> Self {
+        let before = if change.is_admin == Some(true) { Self::ADMIN } else { self.clone() };
+        let [read, write, delete] = change.databases.clone();
+        Self {
+            is_admin: change.is_admin.unwrap_or(before.is_admin),
+            read: read.unwrap_or(before.read),
+            write: write.unwrap_or(before.write),
+            delete: delete.unwrap_or(before.delete),
+            cluster: ClusterRoles {
+                backup: change.backup.unwrap_or(before.cluster.backup),
+                monitor: change.monitor.unwrap_or(before.cluster.monitor),
+            },
+        }
+    }
 
     /// Returns the databases of one role.
     pub fn databases(&self, access: Access) -> &BTreeSet<String> {
@@ -83,10 +140,13 @@ impl Roles {
             let name = &name[..name.floor_char_boundary(80)];
             return Err(format!("{name:?} is no database name: use {ALL_DATABASES}, or {DATABASE_NAMES}"));
         }
-        match (self.is_admin, names.len()) {
-            (false, 0) => Err("the token has no role: give --read, --write, --delete or --admin".into()),
+        match (self.is_admin, names.len() + self.cluster.names().count()) {
+            (false, 0) => {
+                Err("the token has no role: give --read, --write, --delete, --backup, --monitor or --admin".into())
+            }
             (true, 1..) => Err("an admin token may do everything: leave out its other roles".into()),
-            (_, count) if count > TOKEN_DATABASES_MAX => {
+            _ if names.len() > TOKEN_DATABASES_MAX => {
+                let count = names.len();
                 Err(format!("the roles name {count} databases, over the limit of {TOKEN_DATABASES_MAX}: use *"))
             }
             _ => Ok(()),
@@ -102,6 +162,7 @@ impl fmt::Display for Roles {
         let given = Access::ALL.into_iter().filter(|access| !self.databases(*access).is_empty());
         let roles: Vec<String> = given
             .map(|access| format!("{} {}", access.name(), Vec::from_iter(self.databases(access).clone()).join(",")))
+            .chain(self.cluster.names().map(str::to_owned))
             .collect();
         f.write_str(&roles.join("; "))
     }

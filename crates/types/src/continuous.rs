@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::TimeRange;
 use crate::limits::PROTECTED_WINDOWS_BYTES_MAX;
 
-/// A continuous query. Stored in the catalogue, where it never changes.
+/// A continuous query. Stored in the catalogue, where only the rename of a database changes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ContinuousDefinition {
     /// Name of the database to which it belongs.

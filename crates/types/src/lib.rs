@@ -10,6 +10,7 @@ mod dictionary;
 mod failure;
 mod ids;
 pub mod limits;
+mod live_settings;
 mod map;
 pub mod metrics;
 mod mutant;
@@ -25,7 +26,9 @@ mod utc_writer;
 mod value;
 mod version;
 
-pub use access::{ALL_DATABASES, Access, Authentication, CertificateRole, Roles, Token, TokenHash};
+pub use access::{
+    ALL_DATABASES, Access, Authentication, CertificateRole, ClusterRoles, Roles, RolesChange, Token, TokenHash,
+};
 pub use continuous::{ContinuousDefinition, ProtectedRange, ProtectedWindows};
 pub use database_limits::DatabaseLimits;
 pub use dictionary::{Dictionary, DictionaryCode};
@@ -33,6 +36,9 @@ pub use failure::{Code, Failure, Kind};
 pub use ids::{
     ContinuousQueryId, DatabaseId, EpochId, GroupId, Incarnation, LogIndex, LogPosition, MoveId, NodeId, ReplicaId,
     RestoreId, SeriesNumber, ShardId, Slot, TaskId, TaskRunId,
+};
+pub use live_settings::{
+    LiveSetting, LiveSettings, SettingKey, SettingOverride, SettingScope, parse_ratio, parse_size,
 };
 pub use map::{Map, MapHasher, Set};
 pub use mutant::Mutant;

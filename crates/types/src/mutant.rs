@@ -124,6 +124,20 @@ mutants! {
     SweepPinned = "sweep-pinned",
     /// The uploads of the open job count as garbage.
     SweepOpenJob = "sweep-open-job",
+    /// A restore point lacks the changes of the catalogue.
+    PointWithoutCatalogue = "point-without-catalogue",
+    /// A follower goes on with its chain of restore points although the cluster has new shards.
+    FollowPastResize = "follow-past-resize",
+    /// A restore point is dated when its entries have been read, and not during its cut.
+    PointDatedLate = "point-dated-late",
+    /// Shards take writes from routers that do not know of a rename yet.
+    UnfencedRename = "unfenced-rename",
+    /// Shards take writes for a database that is dropped with a grace period.
+    UnfencedDrop = "unfenced-drop",
+    /// Routers are not told the fields of a database that is undropped.
+    UndropWithoutFields = "undrop-without-fields",
+    /// A swap of names is applied again when its request is repeated.
+    SwapTwice = "swap-twice",
 }
 
 impl Mutant {

@@ -156,6 +156,9 @@ backup:
   claim: ""
   # In UTC. The alert MeridianBackupOld expects at least one backup a day.
   schedule: "0 */6 * * *"
+  # Time between two restore points, such as 5s. A pod then follows the cluster, with a backup each hour in place of
+  # `schedule`. Empty: no restore points.
+  every: ""
   # Older backups are pruned after each new one.
   keep: 30d
   cpu: 500m

@@ -52,7 +52,10 @@ pub(crate) fn begin(node: &Node, request: v1::CutRequest) -> Result<v1::BeginCut
             cuts.insert(request.cut, OpenCut { until: now + CUT_MAX, shards: request.shards, applied });
         }
     });
-    Ok(v1::BeginCutReply { applied: applied?.into_iter().map(Into::into).collect() })
+    Ok(v1::BeginCutReply {
+        applied: applied?.into_iter().map(Into::into).collect(),
+        time: Some(node.clock.now().nanos()),
+    })
 }
 
 /// Serves `ConfirmCut`. All leaders have reported by now, so replies need not wait for the majority.

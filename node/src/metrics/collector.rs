@@ -39,6 +39,7 @@ pub(crate) struct NodeCollector {
     pub(crate) change_buffers: ChangeBuffers,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) cluster_clock: Arc<ClusterClock>,
+    pub(crate) last_point_seconds: Arc<std::sync::atomic::AtomicU64>,
 }
 
 /// Figures of one group, from this node's replica.
@@ -95,6 +96,9 @@ impl Collector for NodeCollector {
         let help = "Time of the cut of the last complete backup; 0 if none is recorded";
         let seconds = self.catalogue.borrow().last_backup().map_or(0, |time| time.nanos() / 1_000_000_000);
         gauge(&mut encoder, "meridian_last_backup_timestamp_seconds", help, u64::try_from(seconds).unwrap_or(0))?;
+        let help = "Time of the newest restore point that `backup follow` has reported since the node started, or 0";
+        let seconds = self.last_point_seconds.load(std::sync::atomic::Ordering::Relaxed);
+        gauge(&mut encoder, "meridian_last_restore_point_timestamp_seconds", help, seconds)?;
         let catalogue = Arc::clone(&self.catalogue.borrow());
         resizes(&mut encoder, &catalogue, self.cluster_clock.now())?;
         clock(&mut encoder, &self.cluster_clock.report())?;

@@ -7,8 +7,10 @@ mod commands; // requests as commands of the catalogue
 pub(super) mod continuous; // continuous queries, and their lease
 pub(super) mod departures; // nodes that leave
 pub(super) mod moves; // moves of replicas on the wire
+mod operations; // the service `Operations`
 pub(super) mod placements; // placements on the wire
 mod policies; // retention policies and drops
+pub(super) mod relay; // the service `Relay`
 mod resizes; // resizes and epochs on the wire
 pub(super) mod rule_store; // rule files, and the status of their groups
 mod states; // state of the replicas
@@ -191,8 +193,7 @@ impl Admin for NodeService {
         &self,
         request: Request<v1::DropDatabaseRequest>,
     ) -> Result<Response<v1::DropDatabaseReply>, Status> {
-        let command = Command::DropDatabase { name: request.into_inner().name };
-        let version = policies::complete(&self.node()?, &command).await.map_err(status)?;
+        let version = policies::drop_database(&self.node()?, request.into_inner().name).await.map_err(status)?;
         Ok(Response::new(v1::DropDatabaseReply { version }))
     }
 

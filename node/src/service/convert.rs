@@ -30,6 +30,7 @@ pub(super) fn database(database: &Database) -> v1::Database {
         future: database.future.nanos(),
         kept_from: None,
         cold_after: 0,
+        drop_grace: 0,
         placement: placements::name(&database.placement),
     }
 }
@@ -38,10 +39,15 @@ pub(super) fn databases(catalogue: &Catalogue) -> v1::DatabaseList {
     let known = |one: &Database| v1::Database {
         kept_from: catalogue.kept_from(one.id).map(meridian_types::Timestamp::nanos),
         cold_after: catalogue.cold().after.get(&one.id).map_or(0, |after| after.nanos()),
+        drop_grace: catalogue
+            .drop_graces()
+            .get(catalogue.policies().owner_of(&one.name))
+            .map_or(0, |grace| grace.nanos()),
         ..database(one)
     };
+    let retained = catalogue.retained_ids();
     v1::DatabaseList {
-        databases: catalogue.databases().values().map(known).collect(),
+        databases: catalogue.databases().values().filter(|one| !retained.contains(&one.id)).map(known).collect(),
         policies: policies_to_wire(catalogue.policies()),
         limits: catalogue.limits().iter().map(|(name, record)| limits_to_wire(name, record.limits)).collect(),
         metric_settings: catalogue.metric_settings().iter().map(metric_settings_to_wire).collect(),

@@ -53,6 +53,7 @@ fn roles_of(path: &str) -> Option<&'static [CertificateRole]> {
         ("/meridian.v1.Shards", "Seal") => &[Node],
         ("/meridian.v1.Shards" | "/meridian.v1.ContinuousQueries", _) => &[Node, Router],
         ("/meridian.v1.RuleStore" | "/meridian.v1.TaskStore", _) => &[Node, Router],
+        ("/meridian.v1.Operations" | "/meridian.v1.Relay", _) => &[Node, Router],
         ("/meridian.v1.Backups", method) if method != "StepRecovery" => &[Node, Router],
         ("/meridian.v1.ColdTier", method) if method != "UseMarker" => &[Node, Router],
         ("/meridian.v1.Admin", method) if OF_ROUTERS.contains(&method) => &[Node, Router],

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use meridian_env::deadline;
 use meridian_meta::Catalogue;
-use meridian_proto::v1;
+use meridian_proto::{overrides_to_wire, v1};
 use meridian_types::{Authentication, ContinuousQueryId, EpochId};
 use tokio::sync::watch;
 use tonic::Status;
@@ -38,8 +38,9 @@ pub struct Updates {
     authentication: Authentication,
     /// The epochs. Each is large, and changes only when its neighbour is added or removed.
     epochs: Vec<EpochId>,
-    /// The continuous queries, none of which ever changes.
-    continuous_queries: Vec<ContinuousQueryId>,
+    /// The continuous queries, and the last version in which the statement of one may have changed.
+    continuous_queries: (Vec<ContinuousQueryId>, u64),
+    settings: v1::SettingOverrides,
     fields: u64,
     measurements_dropped: u64,
 }
@@ -53,7 +54,9 @@ impl Updates {
     /// Returns the next update. It has version 0 while something is left over, so that a watcher does not take a part
     /// of the catalogue for the whole.
     pub fn next(&mut self, catalogue: &Catalogue) -> v1::CatalogueUpdate {
-        if changed(&mut self.continuous_queries, catalogue.continuous_queries().keys().copied().collect()).is_some() {
+        let queries = Vec::from_iter(catalogue.continuous_queries().keys().copied());
+        let rewritten = if queries.is_empty() { 0 } else { catalogue.texts_changed() };
+        if changed(&mut self.continuous_queries, (queries, rewritten)).is_some() {
             // They may fill most of a message.
             self.more = true;
             let continuous_queries = Some(convert::continuous_queries(catalogue));
@@ -88,6 +91,7 @@ impl Updates {
             cluster_version: catalogue.cluster_version().number(),
             authentication,
             continuous_queries: None,
+            settings: changed(&mut self.settings, overrides_to_wire(catalogue.overrides())),
             time: None,
             time_without_jump: None,
         }

@@ -58,7 +58,7 @@ impl FeedOutput {
 
     /// Returns the context for a call to a shard that may wait this long for a change.
     pub(super) fn call_context(&self, wait: Duration) -> Context {
-        self.context.until(self.service.env.clock.now() + wait + self.service.config.request_timeout).context
+        self.context.until(self.service.env.clock.now() + wait + self.service.config.request_timeout()).context
     }
 
     /// True if rows of metrics were sent.

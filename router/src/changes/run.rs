@@ -41,6 +41,8 @@ const POSITION_GAP_MIN: Duration = Duration::from_millis(100);
 pub(super) struct FeedRun {
     output: FeedOutput,
     database: DatabaseId,
+    /// Name of the database that it is a retention policy of.
+    owner: Option<String>,
     measurement: Option<String>,
     follows: bool,
     cluster: String,
@@ -70,6 +72,7 @@ impl FeedRun {
         let mut feed = Self {
             output: FeedOutput::new(service, context, &request, database.id, events),
             database: database.id,
+            owner: None,
             measurement: request.measurement,
             follows: request.follow.unwrap_or(true),
             cluster: map.cluster.clone(),
@@ -140,6 +143,11 @@ impl FeedRun {
         }
         let database = map.databases.values().find(|database| database.id == self.database);
         let database = database.ok_or_else(|| Failure::new(Code::NoDatabase, "the database was dropped"))?;
+        let owner = map.policies().owner_of(&database.name);
+        if self.owner.get_or_insert_with(|| owner.to_owned()) != owner {
+            // The reader's role is checked by the name, which may mean another database by now.
+            return Err(Failure::new(Code::NoDatabase, "the database was renamed"));
+        }
         let mut before = std::mem::take(&mut self.shards);
         for (range, id) in
             database.epochs.iter().flat_map(|epoch| epoch.table.shards().iter().map(|id| (epoch.range, id)))

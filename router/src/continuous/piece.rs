@@ -81,7 +81,7 @@ impl PieceQuery {
         if cluster.map().cluster_version() < ClusterVersion::V0_4 || is_done(&cluster.map()) {
             return Ok(());
         }
-        let context = || Context::own(env.clock.now() + config.request_timeout);
+        let context = || Context::own(env.clock.now() + config.request_timeout());
         let (map, mut protected) = (cluster.refresh(&context()).await?, ProtectedWindows::default());
         for name in QueryDatabases::find(&map, &self.query)?.sources_with_points(&map, &self.query) {
             let single = Self { query: Arc::new(self.query.restricted_to(&name)), ..self.clone() };
@@ -105,7 +105,7 @@ impl PieceQuery {
 
     async fn run(&self, task: ContinuousTask) -> Result<InternalOutcome, Failure> {
         let ContinuousQueries { auth, config, queries, .. } = &*self.service;
-        let context = auth.context(Arc::new(Caller::internal()), config.query_timeout, None);
+        let context = auth.context(Arc::new(Caller::internal()), config.query_timeout(), None);
         queries.query_internal(context, Arc::new(PieceTask(self.clone(), task))).await
     }
 }
@@ -137,6 +137,10 @@ impl InternalQuery for PieceTask {
             let map = service.cluster.refresh(context).await?;
             let now = clock.time_at(service.env.clock.now());
             let first = QueryDatabases::find(&map, query)?.first_window(query, now);
+            if map.continuous_queries().get(id).is_some_and(|known| known != query.definition()) {
+                // Its old names may mean other databases by now.
+                return Err(Failure::new(meridian_types::Code::NotReady, "a database of the query was renamed"));
+            }
             let exists = map.continuous_queries().contains_key(id);
             rows.retain(|row| exists && row.time >= first.nanos());
             if let Some(protected) = map.protected_windows(*id) {

@@ -87,7 +87,7 @@ pub(super) async fn run(service: &Arc<ContinuousQueries>, clock: &Arc<LeaderCloc
 }
 
 fn context(service: &ContinuousQueries) -> Context {
-    Context::own(service.env.clock.now() + service.config.request_timeout)
+    Context::own(service.env.clock.now() + service.config.request_timeout())
 }
 
 /// Returns the saved progress, once the map has all of its queries.

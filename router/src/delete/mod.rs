@@ -96,6 +96,7 @@ impl DeletePath {
         deleting: impl Future<Output = Result<Vec<Witness>, Failure>>,
     ) -> Result<Vec<Witness>, Failure> {
         let mut in_flight = self.metrics.begin(endpoint);
+        context.name_span("delete", endpoint, database);
         let trace = context.trace.as_ref().map(tracing::field::display);
         let span = tracing::info_span!("delete", endpoint, database, peer = %context.principal, trace);
         let object = described(database, selection);

@@ -152,6 +152,11 @@ impl v1::admin_server::Admin for Admin {
     async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> Served<v1::CreateTokenReply> {
         let v1::CreateTokenRequest { name, roles, .. } = request.get_ref();
         let object = format!("{name}, {}", Roles::from(roles.clone().unwrap_or_default()));
+        if roles.as_ref().is_some_and(|roles| roles.backup || roles.monitor) {
+            // An older node would drop these roles without a word.
+            let checked = self.0.catalogue.check_version(&self.context(&request), "such a role").await;
+            checked.map_err(|failure| meridian_proto::status_of(&failure))?;
+        }
         self.forward(Some(("create token", object)), request, Cluster::create_token).await?;
         Ok(Response::new(v1::CreateTokenReply { version: self.version() }))
     }

@@ -53,6 +53,16 @@ impl Backups for BackupsService {
         self.forward(node, None, request, |mut to, call| async move { to.read_log(call).await }).await
     }
 
+    async fn hold_logs(&self, request: Request<v1::HoldLogsRequest>) -> Served<v1::BackupStepDone> {
+        let node = request.get_ref().node;
+        self.forward(node, None, request, |mut to, call| async move { to.hold_logs(call).await }).await
+    }
+
+    async fn read_tail(&self, request: Request<v1::ReadTailRequest>) -> Served<v1::ReadLogReply> {
+        let node = request.get_ref().node;
+        self.forward(node, None, request, |mut to, call| async move { to.read_tail(call).await }).await
+    }
+
     async fn read_file(&self, request: Request<v1::ReadFileRequest>) -> Served<v1::ReadFileReply> {
         let node = request.get_ref().pin.unwrap_or_default().node;
         self.forward(node, None, request, |mut to, call| async move { to.read_file(call).await }).await

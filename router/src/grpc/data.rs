@@ -52,8 +52,8 @@ impl v1::data_server::Data for Data {
 
     async fn write_frames(&self, request: Request<Streaming<v1::FrameRequest>>) -> Served<Self::WriteFramesStream> {
         let router = Arc::clone(&self.0);
-        let timeout = router.config.request_timeout;
-        // The stream may stay open for ever. Each frame has a deadline of its own, and its token is checked anew.
+        let traceparent = request.metadata().get("traceparent").and_then(|value| Some(value.to_str().ok()?.to_owned()));
+        // The stream may stay open for ever. Each frame has its own deadline and trace, and its token is checked anew.
         let mut first = context(&router, &request);
         if Mutant::CheckStreamOnce.is_planted() {
             Arc::make_mut(&mut first.caller).has_admin_certificate = true;
@@ -61,7 +61,8 @@ impl v1::data_server::Data for Data {
         let frames = request.into_inner().take_until(router.shutdown.stopped());
         let replies = frames.map(move |frame| {
             let router = Arc::clone(&router);
-            let context = first.until(router.env.clock.now() + timeout);
+            let context =
+                router.auth.context(Arc::clone(&first.caller), router.config.request_timeout(), traceparent.as_deref());
             async move {
                 let frame = frame?;
                 let request = frame.request;

@@ -29,7 +29,8 @@ impl CallGuard for RouterGuard {
         if required != Requirement::Nothing && !path.ends_with("/AuthenticationStatus") {
             router.auth.note_unsecured(&caller);
         }
-        let wait = if path.ends_with("/ClusterStatus") { STATUS_WAIT_MAX } else { router.config.request_timeout };
+        let is_urgent = path.ends_with("/ClusterStatus") || path.starts_with("/meridian.v1.Diagnostics/");
+        let wait = if is_urgent { STATUS_WAIT_MAX } else { router.config.request_timeout() };
         let refusal = if path.contains(OtlpService::NAME) { otlp::refusal } else { status_of };
         router.auth.admit(&caller, required, path, wait).await.map_err(|failure| refusal(&failure))?;
         requirement.ok_or_else(|| Status::unimplemented("a router does not serve this method"))?;

@@ -11,6 +11,7 @@ mod data; // writes, deletes and queries
 mod flight; // Arrow Flight and Flight SQL
 mod guard; // admission of calls
 mod health; // health checks
+mod operations; // renames, settings, the query log and reports
 mod otlp; // metrics of OpenTelemetry
 mod panics; // panics of handlers and streams
 mod prometheus; // rule files and samples
@@ -27,6 +28,8 @@ use meridian_proto::v1::admin_server::AdminServer;
 use meridian_proto::v1::backups_server::BackupsServer;
 use meridian_proto::v1::cold_tier_server::ColdTierServer;
 use meridian_proto::v1::data_server::DataServer;
+use meridian_proto::v1::diagnostics_server::DiagnosticsServer;
+use meridian_proto::v1::operations_server::OperationsServer;
 use meridian_proto::v1::prometheus_server::PrometheusServer;
 use meridian_proto::v1::tasks_server::TasksServer;
 use meridian_proto::{DESCRIPTORS, status_of};
@@ -92,6 +95,8 @@ pub(crate) async fn serve(router: Arc<Services>, listener: Box<dyn Listener>) ->
         .add_service(data)
         .add_service(backups)
         .add_service(ColdTierServer::new(cold::ColdTierService(Arc::clone(&router))))
+        .add_service(OperationsServer::new(operations::OperationsService(Arc::clone(&router))))
+        .add_service(DiagnosticsServer::new(operations::OperationsService(Arc::clone(&router))))
         .add_service(PrometheusServer::new(prometheus::PrometheusService(Arc::clone(&router))))
         .add_service(TasksServer::new(tasks::TasksService(Arc::clone(&router))))
         .add_service(otlp::OtlpService(Arc::clone(&router)))
@@ -120,13 +125,13 @@ fn served<T>(outcome: Result<T, Failure>) -> Served<T> {
 
 /// Makes the context of a call. The client can shorten the timeout, but not extend it.
 fn context<T>(router: &Services, request: &Request<T>) -> RequestContext {
-    let timeout = router.config.request_timeout;
+    let timeout = router.config.request_timeout();
     context_until(router, request, timeout.min(client_timeout(request).unwrap_or(timeout)))
 }
 
 /// Makes the context of a query. The client chooses the timeout, up to [`QUERY_TIMEOUT_MAX`].
 fn query_context<T>(router: &Services, request: &Request<T>) -> RequestContext {
-    let timeout = client_timeout(request).unwrap_or(router.config.query_timeout);
+    let timeout = client_timeout(request).unwrap_or(router.config.query_timeout());
     context_until(router, request, timeout.min(QUERY_TIMEOUT_MAX))
 }
 

@@ -2,7 +2,7 @@
 
 use meridian_types::Access;
 
-use crate::auth::Requirement::{self, Admin, AnyRole, Nothing, Role, Unserved};
+use crate::auth::Requirement::{self, Admin, AnyRole, Backup, Monitor, Nothing, Role, Status, Unserved};
 
 /// Returns the requirement of a gRPC method.
 pub(super) fn of_method(path: &str) -> Option<Requirement> {
@@ -19,13 +19,21 @@ pub(super) fn of_method(path: &str) -> Option<Requirement> {
         ("/meridian.v1.Prometheus", "ListRules") => Role(Access::Read),
         ("/meridian.v1.Prometheus", "LoadRules" | "DropRules") => Admin,
         ("/meridian.v1.Backups", "StepRecovery") | ("/meridian.v1.ColdTier", "UseMarker") => Unserved,
+        ("/meridian.v1.Backups", "ReadCatalogue" | "PinReplica" | "KeepPins" | "BeginCut" | "ConfirmCut") => Backup,
+        ("/meridian.v1.Backups", "ReadLog" | "HoldLogs" | "ReadTail" | "ReadFile" | "RecordBackup") => Backup,
+        ("/meridian.v1.ColdTier", "ReadObject") => Backup,
+        ("/meridian.v1.Operations", "ListSettings") => Monitor,
+        ("/meridian.v1.Diagnostics", "ReadQueryLog") => Role(Access::Read),
         ("/meridian.v1.Backups" | "/meridian.v1.ColdTier", _) => Admin,
+        ("/meridian.v1.Operations" | "/meridian.v1.Diagnostics", _) => Admin,
         ("/meridian.v1.Admin", method) => match method {
             "CreateDatabase" | "AlterDatabase" | "DropDatabase" | "ChangePolicy" | "SetLimits" => Admin,
             "CreateToken" | "RevokeToken" | "ListTokens" | "SetAuthentication" | "AuthenticationStatus" => Admin,
-            "ClusterStatus" | "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" | "ConfirmTime" => Admin,
-            "MoveReplica" | "StepMove" | "PlanMoves" | "ListMoves" | "ExplainShard" => Admin,
-            "ApplyPlacement" | "DropPlacement" | "ListPlacements" | "WithdrawBorder" | "SetMetricSettings" => Admin,
+            "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" | "ConfirmTime" => Admin,
+            "MoveReplica" | "StepMove" | "ApplyPlacement" | "DropPlacement" | "WithdrawBorder" => Admin,
+            "SetMetricSettings" => Admin,
+            "PlanMoves" | "ListMoves" | "ExplainShard" | "ListPlacements" => Monitor,
+            "ClusterStatus" => Status,
             // Only nodes serve these.
             "NodeStatus" | "InitCluster" | "InitWithToken" | "Join" | "Checksum" | "CountSeries" => Unserved,
             "CatalogueVersion" | "RegisterFields" | "DropMeasurement" | "ReplaceReplica" => Unserved,

@@ -99,7 +99,7 @@ pub(super) fn id(number: u64) -> String {
 }
 
 pub(super) fn context(router: &HttpState, caller: Arc<Caller>) -> RequestContext {
-    router.auth.context(caller, router.config.request_timeout, None)
+    router.auth.context(caller, router.config.request_timeout(), None)
 }
 
 pub(super) fn respond(result: Result<Response, Failure>) -> Response {

@@ -32,7 +32,7 @@ pub(super) async fn cardinality(
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    let context = router.auth.context(caller, router.config.query_timeout, traceparent(&headers));
+    let context = router.auth.context(caller, router.config.query_timeout(), traceparent(&headers));
     let counting = async { router.queries.cardinality(context, parse_query(&uri)?).await };
     match counting.await {
         Ok(report) => Json(report).into_response(),

@@ -42,7 +42,7 @@ const CHUNK_BYTES: usize = 1 << 20;
     ),
 )]
 pub(super) async fn changes(State(router): Shared, Extension(caller): Peer, uri: Uri, headers: HeaderMap) -> Response {
-    let context = router.auth.context(caller, router.config.request_timeout, traceparent(&headers));
+    let context = router.auth.context(caller, router.config.request_timeout(), traceparent(&headers));
     let opening = async { router.feed.changes(context, parse_request(&uri, &headers)?).await };
     let events = match opening.await {
         Ok(events) => events,

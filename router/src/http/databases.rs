@@ -31,7 +31,7 @@ struct DatabaseList {
 pub(super) async fn list(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {
     let listed = async {
         Parameters::of_uri(&uri, &[])?;
-        router.catalogue.list_databases(&router.auth.context(caller, router.config.request_timeout, None)).await
+        router.catalogue.list_databases(&router.auth.context(caller, router.config.request_timeout(), None)).await
     };
     match listed.await.map(|reply| DatabaseRecord::with_limits(reply.databases, &reply.limits)) {
         Ok(databases) => Json(DatabaseList { databases }).into_response(),

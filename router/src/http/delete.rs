@@ -144,7 +144,7 @@ async fn delete(
     Parameters::of_uri(request.uri(), &["bucket", "bucketID"])?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
-    let context = router.auth.context(caller, router.config.request_timeout, traceparent(&parts.headers));
+    let context = router.auth.context(caller, router.config.request_timeout(), traceparent(&parts.headers));
     let database = params.database(router, &context).await?;
     let mut unknown = IgnoredInput::default();
     let (body, _held) = body::read(router, &context, &parts.headers, body, &mut unknown).await?;

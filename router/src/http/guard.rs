@@ -29,7 +29,7 @@ pub(super) async fn guard(router: &HttpState, rule: Rule, mut request: Request, 
     if !matches!(required, Requirement::Nothing | Requirement::Public) {
         router.auth.note_unsecured(&caller);
     }
-    let wait = if rule.is_urgent { STATUS_WAIT_MAX } else { router.config.request_timeout };
+    let wait = if rule.is_urgent { STATUS_WAIT_MAX } else { router.config.request_timeout() };
     let connection: Arc<HttpConnection> =
         request.extensions_mut().remove().expect("the server adds it to each request");
     let is_write = required == Requirement::Role(Access::Write);

@@ -119,7 +119,7 @@ pub(super) async fn databases(
         let parameters = Parameters::of_uri(&uri, &["format", "show_deleted"])?;
         let (media_type, format) = format_of(parameters.given("format"), &headers)?;
         let text = r#"SELECT datname AS "iox::database" FROM pg_catalog.pg_database ORDER BY 1"#.to_owned();
-        let context = router.auth.context(caller, router.config.query_timeout, None);
+        let context = router.auth.context(caller, router.config.query_timeout(), None);
         let request = sql_request(SqlInput::Statement(text), SqlSession::of(""), format);
         let answer = router.queries.query_sql(context, request).await.map_err(|error| error.to_failure())?;
         Ok(respond(media_type, answer))
@@ -137,7 +137,7 @@ pub(super) async fn create_database(State(router): Shared, Extension(caller): Pe
     let created = async {
         let (parts, body) = request.into_parts();
         Parameters::of_uri(&parts.uri, &[])?;
-        let context = router.auth.context(caller, router.config.request_timeout, None);
+        let context = router.auth.context(caller, router.config.request_timeout(), None);
         let (body, _held) = body::read(&router, &context, &parts.headers, body, &mut IgnoredInput::default()).await?;
         let DatabaseRequest { db: name, retention_period } = from_json(&body)?;
         let retention = retention_period.as_deref().map(parse_duration).transpose();
@@ -166,7 +166,7 @@ pub(super) async fn drop_database(State(router): Shared, Extension(caller): Peer
         }
         let name =
             parameters.given("db").ok_or_else(|| bad_request("the request names no database: add db=NAME".into()))?;
-        router.catalogue.drop_database(&router.auth.context(caller, router.config.request_timeout, None), name).await
+        router.catalogue.drop_database(&router.auth.context(caller, router.config.request_timeout(), None), name).await
     };
     dropped.await.map_or_else(|failure| refusal(&failure), |()| StatusCode::OK.into_response())
 }
@@ -184,7 +184,7 @@ async fn answer(
     is_influxql: bool,
 ) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
-    let context = router.auth.context(caller, router.config.query_timeout, traceparent(&parts.headers));
+    let context = router.auth.context(caller, router.config.query_timeout(), traceparent(&parts.headers));
     let (body, _held) = body::read(router, &context, &parts.headers, body, &mut IgnoredInput::default()).await?;
     let url = Parameters::of_uri(&parts.uri, &["db", "q", "params", "format", "read_only"])?;
     let sent: QueryRequest = if body.is_empty() { QueryRequest::default() } else { from_json(&body)? };

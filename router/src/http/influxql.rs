@@ -93,7 +93,7 @@ pub(super) fn refusal(failure: &Failure, accepted: Format) -> Response {
 
 async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
-    let context = router.auth.context(caller, router.config.query_timeout, traceparent(&parts.headers));
+    let context = router.auth.context(caller, router.config.query_timeout(), traceparent(&parts.headers));
     let mut parameters = Parameters::ignoring_unknown(&parts.uri, PARAMETERS)?;
     let (body, _held) = body::read(router, &context, &parts.headers, body, &mut parameters.ignored).await?;
     // A proxy may add this to the URL, so the form cannot take it back.

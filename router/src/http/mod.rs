@@ -52,7 +52,7 @@ use self::openapi::{DocumentCache, alias};
 use self::routes::ErrorFormat::{Flight, Influxdb3, Influxql, Json, Otlp, Prometheus, RemoteWrite, WriteV1, WriteV2};
 use self::routes::{Handlers, Routes, Rule, Rules};
 use crate::auth::Caller;
-use crate::auth::Requirement::{Admin, AnyRole, Nothing, Public, Role, Unserved};
+use crate::auth::Requirement::{Admin, AnyRole, Monitor, Nothing, Public, Role, Unserved};
 use crate::buffers::BufferPool;
 use crate::clip::clip;
 use crate::grpc::FlightService;
@@ -103,7 +103,8 @@ impl Deref for HttpState {
 /// Serves HTTP until the router stops and all requests are answered.
 pub(crate) async fn serve(services: Arc<Services>, listener: Box<dyn Listener>) -> std::io::Result<()> {
     let stopped = Box::pin(services.shutdown.stopped());
-    let request_max = services.config.query_timeout.max(services.config.request_timeout) + IDLE_GRACE;
+    let config = Arc::clone(&services.config);
+    let request_max = move || config.query_timeout().max(config.request_timeout()) + IDLE_GRACE;
     let (clock, ignored_input) = (Arc::clone(&services.env.clock), IgnoredInputLog::new(&services));
     let (handlers, rules) = routes().into_parts();
     let state = Arc::new(HttpState {
@@ -169,7 +170,7 @@ fn routes() -> Routes {
         .serve(routes!(probes::health), probe)
         .serve(routes!(probes::ready), probe)
         .serve(routes!(probes::metrics), probe)
-        .serve(routes!(status::status), Rule { is_urgent: true, ..Rule::plain(Admin, Json) })
+        .serve(routes!(status::status), Rule { is_urgent: true, ..Rule::plain(Monitor, Json) })
         .serve(routes!(databases::list), Rule::read(AnyRole, Json))
         .serve(routes!(cardinality::cardinality), Rule::read(Role(Read), Json))
         .serve(routes!(changes::changes), Rule::plain(Role(Read), Json))

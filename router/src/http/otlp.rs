@@ -65,7 +65,7 @@ pub(super) async fn export(
 ) -> Response {
     let (parts, body) = request.into_parts();
     let headers = &parts.headers;
-    let context = router.auth.context(caller, router.config.request_timeout, traceparent(headers));
+    let context = router.auth.context(caller, router.config.request_timeout(), traceparent(headers));
     let format = encoding(headers).and_then(|encoding| Ok((encoding, body::encoding(headers)?)));
     let result = router.writes.counted("otlp_http", write_span("otlp_http", &context, &database), async {
         let (encoding, compression) = format.clone()?;

@@ -4,7 +4,6 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use meridian_metrics::ProcessFigures;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -121,9 +120,6 @@ pub(super) async fn ready(State(router): Shared, headers: HeaderMap) -> Response
 )]
 pub(super) async fn metrics(State(router): Shared, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let (map_version, query_memory) = (router.cluster.map().version, router.queries.memory.reserved());
-    router.metrics.queries_queued.set(i64::try_from(router.queries.admission.queued()).unwrap_or(i64::MAX));
-    router.metrics.clock_offset.set(router.cluster.clock().offset_nanos() / 1_000_000_000);
-    let page = router.metrics.page(map_version, query_memory, ProcessFigures::of(&router.env), accept);
+    let page = router.diagnostics.metrics_page(accept);
     ([(header::CONTENT_TYPE, page.content_type)], page.text).into_response()
 }

@@ -38,7 +38,7 @@ pub(super) async fn write(
     request: Request,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    let context = router.auth.context(caller, router.config.request_timeout, traceparent(&parts.headers));
+    let context = router.auth.context(caller, router.config.request_timeout(), traceparent(&parts.headers));
     let version = version(&parts.headers);
     let result = router.writes.counted("remote_write", write_span("remote_write", &context, &database), async {
         let version = version.clone()?;

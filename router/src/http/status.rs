@@ -61,7 +61,7 @@ pub(super) async fn status(State(router): Shared, uri: Uri) -> Response {
 }
 
 async fn poll(router: Arc<HttpState>) -> Result<Bytes, Failure> {
-    let context = Context::own(router.env.clock.now() + router.config.request_timeout);
+    let context = Context::own(router.env.clock.now() + router.config.request_timeout());
     let (reply, moves) = join(cluster_status(&router, &context), moves(&router, &context)).await;
     let reply = reply?;
     Ok(meridian_env::run(&*router.env.work, Class::Control, move || serialize(&reply, moves.as_deref())).await)

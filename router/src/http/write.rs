@@ -108,11 +108,11 @@ async fn handle(
     caller: Arc<Caller>,
     request: Request,
 ) -> Response {
-    let (database, trace) = (tracing::field::Empty, tracing::field::Empty);
-    let span = tracing::info_span!("write", endpoint, peer = %caller.peer.address, database, trace);
+    let context = router.auth.context(caller, router.config.request_timeout(), traceparent(request.headers()));
     let named = target.as_ref().map(|target| target.database.clone()).unwrap_or_default();
+    let span = crate::write::write_span(endpoint, &context, &named);
     // Pinned here, or each wrapper would hold and copy the whole future again.
-    let writing = pin!(write(endpoint, &router, caller, target, request));
+    let writing = pin!(write(endpoint, &router, &context, target, request));
     let result = router.writes.counted(endpoint, span, writing).await;
     answer::write_response(dialect, &named, &result)
 }
@@ -120,7 +120,7 @@ async fn handle(
 async fn write(
     endpoint: &'static str,
     router: &Arc<HttpState>,
-    caller: Arc<Caller>,
+    context: &crate::auth::RequestContext,
     target: Result<WriteTarget, Failure>,
     request: Request,
 ) -> Result<WriteSummary, FailedWrite> {
@@ -128,14 +128,11 @@ async fn write(
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = traceparent(&parts.headers);
-    let context = router.auth.context(caller, router.config.request_timeout, traceparent);
-    tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
-    let database = super::buckets::name_of(router, &context, database, Access::Write).await?;
-    tracing::Span::current().record("database", &database);
-    router.writes.admit_write(&context, &database).await?;
+    let database = super::buckets::name_of(router, context, database, Access::Write).await?;
+    router.writes.admit_write(context, &database).await?;
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (mut body, mut held) =
-        body::read(router, &context, &parts.headers, body, &mut ignored).await.map_err(Failure::from)?;
+        body::read(router, context, &parts.headers, body, &mut ignored).await.map_err(Failure::from)?;
     if guesses_units {
         held.add(body.len())?;
         body = run(&*router.env.work, Class::Parse, move || in_nanoseconds(&body)).await.into();
@@ -144,8 +141,8 @@ async fn write(
     let (sent, source) = (body.clone(), Source::Lines { body, precision });
     // A frame has one request id, and belongs to one trace.
     let mut written = match (ids, traceparent) {
-        (RequestIds::Router, None) => router.writes.write_combined(&context, &database, source).await,
-        _ => Box::pin(router.writes.write(&context, &database, source, ids)).await,
+        (RequestIds::Router, None) => router.writes.write_combined(context, &database, source).await,
+        _ => Box::pin(router.writes.write(context, &database, source, ids)).await,
     };
     if let Ok(stored) = &mut written
         && stored.refused.total() == stored.rows

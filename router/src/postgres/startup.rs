@@ -58,7 +58,7 @@ pub(super) async fn serve(router: Arc<Services>, keys: Arc<CancelKeys>, conn: Co
     if let Err(SessionError::Sql(error)) = run(&router, &keys, &mut connection).await {
         connection.put_error("FATAL", &error);
         let clock = &*router.env.clock;
-        drop(deadline(clock, clock.now() + router.config.request_timeout, connection.flush()).await);
+        drop(deadline(clock, clock.now() + router.config.request_timeout(), connection.flush()).await);
     }
 }
 
@@ -101,7 +101,7 @@ async fn open(
     }
     let caller = authenticate(router, connection).await?;
     let mut settings = Settings::new(parameters)?;
-    let context = router.auth.context(Arc::new(caller.clone()), router.config.request_timeout, None);
+    let context = router.auth.context(Arc::new(caller.clone()), router.config.request_timeout(), None);
     let mut map = router.cluster.map();
     if database_in(&map, &settings.database).is_err() {
         map = router.cluster.refresh(&context).await?;
@@ -119,7 +119,7 @@ async fn open(
 }
 
 async fn authenticate(router: &Services, connection: &mut Connection) -> Result<Caller, SessionError> {
-    let (peer, wait) = (connection.conn.peer.clone(), router.config.request_timeout);
+    let (peer, wait) = (connection.conn.peer.clone(), router.config.request_timeout());
     let mut caller = Caller::with_secret(peer.clone(), "");
     // A password is not asked for on a connection that lacks the TLS which the router requires.
     router.auth.admit(&caller, Requirement::Public, ROUTE, wait).await.map_err(|failure| {

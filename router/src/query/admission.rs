@@ -37,12 +37,12 @@ pub(crate) struct QueryAdmission {
 }
 
 /// Description of a query, for the queue and the list.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct QuerySummary {
     /// Label in metrics.
     pub(super) endpoint: &'static str,
-    database: String,
-    text: String,
+    pub(super) database: String,
+    pub(super) text: String,
     request_bytes: usize,
     token: Option<TokenHash>,
 }

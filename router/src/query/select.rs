@@ -50,7 +50,9 @@ impl Query for v1::Select {
     type Part = v1::QueryReply;
 
     async fn attempt(&self, driver: &mut SelectDriver<'_>) -> Result<(), Failure> {
+        let parsing = driver.trace_parsing();
         let (query, database, plan) = plan(driver, self.clone()).await?;
+        drop(parsing);
         driver.service.tags.check_tags(&driver.context(), &database, TagRequest::Query(&plan)).await?;
         let rows = if let Some(steps) = &query.steps {
             let merged = MergedSteps::start(driver, &database, steps.plan(&plan)?).await?;
@@ -71,7 +73,7 @@ impl Query for v1::Select {
         }
         let header = query.steps.as_ref().map_or_else(|| gather::header(&plan), |steps| steps.header(&plan));
         let rows = rows.send_all(driver, plan, header).await?;
-        driver.service.metrics.rows_read.inc_by(rows);
+        driver.note_rows(rows);
         tracing::debug!(rows, "answered");
         Ok(())
     }

@@ -259,6 +259,7 @@ impl Query for TextQuery {
             };
             input = served.unwrap_or_else(RunInput::Failed);
         }
+        *driver.usage.reported_failure.lock() = run.take_reported_failure();
         if let QueryProgram::Internal(_, outcome) = &self.program {
             let (last_time, rows_written) = (run.last_time(), run.rows_written());
             *outcome.lock() = InternalOutcome { last_time, found: run.take_found(), rows_written };
@@ -287,6 +288,7 @@ async fn start(
     program: QueryProgram,
     catalogue: Arc<MapCatalogue>,
 ) -> Result<Box<dyn QueryRun>, Failure> {
+    let _parsing = driver.trace_parsing();
     let now = driver.service.env.clock.wall();
     let handle = driver.handle.clone();
     compute(&driver.service.env, program.is_short(), move || program.start(catalogue, now, handle)).await

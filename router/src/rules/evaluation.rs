@@ -133,7 +133,7 @@ impl GroupRun<'_> {
         let query = PromqlQuery { text, database, times, lookback, ..PromqlQuery::default() };
         let result = Arc::<Mutex<_>>::default();
         let query = Arc::new(RuleQuery { query, result: Arc::clone(&result) });
-        self.service.queries.query_internal(self.context(self.service.process.config.query_timeout), query).await?;
+        self.service.queries.query_internal(self.context(self.service.process.config.query_timeout()), query).await?;
         Ok(std::mem::take(&mut *result.lock()))
     }
 
@@ -153,7 +153,7 @@ impl GroupRun<'_> {
         let (RuleService { process, writes, .. }, database) = (&**self.service, &*self.database);
         // A write could create a database that was just dropped.
         database_in(&process.cluster.map(), database)?;
-        let context = self.context(process.config.request_timeout);
+        let context = self.context(process.config.request_timeout());
         let writing = writes.write_samples(&context, database, writes.budget.hold(), move |held, _| {
             let all = samples.iter().map(|one| (&*one.labels, one.value, one.histogram.as_deref()));
             Ok(SampleBatch::of_instant(time_ms, all, &mut |bytes| held.add(bytes))?)
@@ -177,7 +177,7 @@ impl GroupRun<'_> {
                 .or_else(|failure| interruption(failure).map(|_| Vec::new()))?;
             attempt += 1;
             if attempt == ATTEMPTS_MAX
-                || attempt > 1 && env.clock.now() - began > self.service.process.config.query_timeout
+                || attempt > 1 && env.clock.now() - began > self.service.process.config.query_timeout()
             {
                 return Ok(Err(failure.message));
             }

@@ -85,7 +85,7 @@ impl Runner<'_> {
     fn tick(&mut self) {
         let (service, now_ms) = (self.service, self.service.now_ms());
         let process = &service.process;
-        let context = Context::own(process.env.clock.now() + process.config.request_timeout);
+        let context = Context::own(process.env.clock.now() + process.config.request_timeout());
         if !self.is_reading && self.rules_version != Some(process.cluster.map().rules_version()) {
             self.is_reading = true;
             self.jobs.push(read_groups(service, context.clone()).map(JobOutcome::Read).boxed());

@@ -79,7 +79,7 @@ pub(super) async fn run(service: &Arc<TaskService>, clock: &LeaderClock) {
 impl Runner<'_> {
     fn tick(&mut self) {
         let (service, process) = (self.service, &self.service.process);
-        let context = Context::own(process.env.clock.now() + process.config.request_timeout);
+        let context = Context::own(process.env.clock.now() + process.config.request_timeout());
         if !self.is_reading && self.version != Some(process.cluster.map().tasks_version()) {
             self.is_reading = true;
             let context = context.clone();
@@ -198,7 +198,7 @@ impl TaskQuery {
     /// Returns the number of rows that the script has written.
     async fn run(self, service: &TaskService) -> Result<u64, Failure> {
         let caller = Arc::new(Caller::of_task(self.definition.owner));
-        let context = service.auth.context(caller, service.process.config.query_timeout, None);
+        let context = service.auth.context(caller, service.process.config.query_timeout(), None);
         Ok(service.queries.query_internal(context, Arc::new(self)).await?.rows_written)
     }
 }

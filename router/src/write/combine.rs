@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
-use meridian_env::{Context, Instant, deadline};
+use meridian_env::{Context, Instant, Trace, deadline};
 use meridian_types::{Access, Code, Kind, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -95,7 +95,7 @@ impl WritePath {
         source: Source,
     ) -> Result<WriteSummary, FailedWrite> {
         // Writes share a deadline, so one whose body came slowly would leave the others no time.
-        let has_time = context.deadline >= self.env.clock.now() + self.config.request_timeout * 9 / 10;
+        let has_time = context.deadline >= self.env.clock.now() + self.config.request_timeout() * 9 / 10;
         let map = self.cluster.map();
         let write = WriteRequest { database, source, ids: RequestIds::Router, clock: self.cluster.clock().plausible() };
         let mut attempts = WriteAttempts::default();
@@ -135,7 +135,11 @@ impl WritePath {
             self.env.spawn(Arc::clone(self).send_in_turn(Arc::clone(combiner)));
         }
         let batch = waiting.get_or_insert_default().entry(request.0.route()).or_default();
-        batch.context.get_or_insert_with(|| context.clone());
+        let shared = batch.context.get_or_insert_with(|| context.clone());
+        if context.trace.as_ref().is_some_and(Trace::is_sampled) {
+            // A frame belongs to one trace. To send a traced write alone would change what the trace is to show.
+            shared.trace.clone_from(&context.trace);
+        }
         batch.bytes += request.1.bytes();
         batch.requests.push(request);
         batch.replies.push(reply);

@@ -41,7 +41,7 @@ use tracing::{Instrument, Span};
 
 use crate::auth::{Authorizer, RequestContext};
 use crate::catalogue::CatalogueService;
-use crate::config::Config;
+use crate::config::LiveConfig;
 use crate::database_limits::PointRates;
 use crate::metrics::{Metrics, outcome_of};
 use crate::process::Process;
@@ -76,7 +76,7 @@ const ROUTER_SESSION_AHEAD_NANOS_MAX: i64 = 30 * 1_000_000_000;
 #[derive(Debug)]
 pub(crate) struct WritePath {
     env: Env,
-    config: Arc<Config>,
+    config: Arc<LiveConfig>,
     cluster: Cluster,
     metrics: Arc<Metrics>,
     auth: Arc<Authorizer>,
@@ -200,7 +200,7 @@ impl WritePath {
     pub(crate) async fn counted<T: WriteCounts, E: Into<FailedWrite>>(
         &self,
         endpoint: &'static str,
-        span: Span,
+        WriteSpans { span, traced }: WriteSpans,
         writing: impl Future<Output = Result<T, E>>,
     ) -> Result<T, FailedWrite> {
         let mut in_flight = self.metrics.begin(endpoint);
@@ -219,6 +219,7 @@ impl WritePath {
             }
             Ok((points, refused)) => tracing::debug!(outcome, points, refused, "stored"),
         });
+        counts.err().iter().for_each(|failed| traced.fail(&failed.failure));
         in_flight.done(outcome);
         self.metrics.write_took(self.env.clock.now() - started);
         result
@@ -391,9 +392,17 @@ fn over_limit(text: String) -> Failure {
     Failure::new(Code::OverLimit, text)
 }
 
-pub(crate) fn write_span(endpoint: &'static str, context: &Context, database: &str) -> Span {
+/// The spans of a write: that of its log lines, and that of its trace.
+pub(crate) struct WriteSpans {
+    span: Span,
+    traced: meridian_env::TraceSpan,
+}
+
+pub(crate) fn write_span(endpoint: &'static str, context: &RequestContext, database: &str) -> WriteSpans {
+    context.name_span("write", endpoint, database);
     let trace = context.trace.as_ref().map(tracing::field::display);
-    tracing::info_span!("write", endpoint, peer = %context.principal, database, trace)
+    let span = tracing::info_span!("write", endpoint, peer = %context.principal, database, trace);
+    WriteSpans { span, traced: context.span.clone() }
 }
 
 #[cfg(test)]

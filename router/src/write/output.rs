@@ -48,7 +48,7 @@ impl WritePath {
     ) -> Result<RefusedRows, Failure> {
         let mut held = self.budget.hold();
         held.grow_to(source.bytes())?;
-        let context = context.until(context.deadline.min(self.env.clock.now() + self.config.request_timeout));
+        let context = context.until(context.deadline.min(self.env.clock.now() + self.config.request_timeout()));
         match self.write(&context, database, source, RequestIds::Router).await {
             Ok(summary) => Ok(summary.refused),
             Err(failed) => Err(failed.failure),

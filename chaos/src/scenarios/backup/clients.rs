@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use meridian_proto::v1;
+use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_trial::call::{self, call};
 use meridian_trial::{ClientOutcome, post_lines};
@@ -27,6 +28,8 @@ pub(super) struct Workload {
     pub(super) history: RefCell<RequestHistory>,
     /// Requests come several times as often while this is set. A seed spends its time where races are.
     pub(super) is_busy: Cell<bool>,
+    /// Once it is set, half of the rows have times from this one on.
+    pub(super) recent_times: Cell<Option<i64>>,
     serial: Cell<i64>,
     has_dropped: Cell<bool>,
 }
@@ -128,7 +131,8 @@ impl Workload {
     fn draw_row(&self, bed: &Testbed) -> RowKey {
         let newest = self.serial.get() / 8;
         let age = bed.rng.below(bed.pick(&[3, newest.unsigned_abs() + 1]));
-        RowKey { series: bed.rng.below(SERIES), time: newest - age.cast_signed() }
+        let origin = self.recent_times.get().filter(|_| bed.rng.chance(0.5)).unwrap_or(0);
+        RowKey { series: bed.rng.below(SERIES), time: origin + newest - age.cast_signed() }
     }
 
     fn write(&self, rows: BTreeSet<RowKey>, has_new_field: bool) -> Mutation {
@@ -191,7 +195,8 @@ pub(super) async fn send(
             call(env, client.delete(request)).await?.witnesses
         }
         Mutation::DropDatabase => {
-            call(env, cluster.admin().drop_database(v1::DropDatabaseRequest { name: database })).await?;
+            let mut admin = AdminClient::new(cluster.channels[router].clone());
+            call(env, admin.drop_database(v1::DropDatabaseRequest { name: database })).await?;
             Vec::new()
         }
     };

@@ -71,9 +71,22 @@ impl<'a> CommandRun<'a> {
         kill_step: Option<Step>,
         command: impl Future<Output = Result<T, Failure>>,
     ) -> Checked<Option<T>> {
+        let end = async {
+            self.is_within(kill_step?).await;
+            Some(())
+        };
+        self.run_until(end, command).await
+    }
+
+    /// Like [`Self::run`], but kills the command when `end` returns something.
+    pub(super) async fn run_until<T>(
+        &self,
+        end: impl Future<Output = Option<()>>,
+        command: impl Future<Output = Result<T, Failure>>,
+    ) -> Checked<Option<T>> {
         let outcome = tokio::select! {
             biased;
-            Some(()) = self.kill_within(kill_step) => None,
+            Some(()) = self.kill_at(end) => None,
             outcome = command => Some(outcome),
         };
         self.progress.send_modify(|progress| progress.has_ended = true);
@@ -92,8 +105,8 @@ impl<'a> CommandRun<'a> {
     }
 
     /// Ends the process, or the power of its disk. That comes before the future is dropped, so nothing cleans up.
-    async fn kill_within(&self, step: Option<Step>) -> Option<()> {
-        self.is_within(step?).await;
+    async fn kill_at(&self, end: impl Future<Output = Option<()>>) -> Option<()> {
+        end.await?;
         let bed = self.cluster.bed;
         bed.count("killed command");
         let host = &bed.workstation;

@@ -32,8 +32,9 @@ pub(super) struct Children {
     binary: PathBuf,
     /// Log arguments, the same for every child.
     log: Vec<String>,
-    /// Arguments of the cold tier, for every node.
-    cold: Vec<String>,
+    /// Further arguments of each node, and of the router.
+    of_nodes: Vec<String>,
+    of_router: Vec<String>,
     router: Option<Child>,
     nodes: Vec<Child>,
     tolerates_node_exits: bool,
@@ -41,11 +42,25 @@ pub(super) struct Children {
 
 impl Children {
     /// Starts nothing yet. All children will log as this process does.
-    pub(super) fn new(env: &Env, log: &LogArgs, audit_log: Option<&Path>, cold: Vec<String>) -> Result<Self, Failure> {
+    pub(super) fn new(
+        env: &Env,
+        log: &LogArgs,
+        audit_log: Option<&Path>,
+        (of_nodes, of_router): (Vec<String>, Vec<String>),
+    ) -> Result<Self, Failure> {
         let binary = std::env::current_exe();
         let binary = binary.map_err(|error| Failure::new(Code::Internal, format!("where is this binary? {error}")))?;
         let log = log.arguments().chain(audit_log.map(|file| format!("--audit-log={}", file.display()))).collect();
-        Ok(Self { env: env.clone(), binary, log, cold, router: None, nodes: Vec::new(), tolerates_node_exits: false })
+        Ok(Self {
+            env: env.clone(),
+            binary,
+            log,
+            of_nodes,
+            of_router,
+            router: None,
+            nodes: Vec::new(),
+            tolerates_node_exits: false,
+        })
     }
 
     fn start(&self, name: &str, arguments: &[String], at: &str) -> Result<Child, Failure> {
@@ -106,7 +121,7 @@ impl Parts for Children {
             format!("--memory-limit-bytes={}", config.storage.memory_limit_bytes),
         ];
         let at = format!("grpc {}, raft {}, http {}", listen.data, listen.raft, listen.http);
-        let child = self.start(name, &[&arguments[..], &self.cold].concat(), &at)?;
+        let child = self.start(name, &[&arguments[..], &self.of_nodes].concat(), &at)?;
         self.nodes.push(Child { data: config.data, ..child });
         Ok(())
     }
@@ -129,7 +144,7 @@ impl Parts for Children {
             "--insecure-listen".to_owned(),
         ];
         let at = format!("http {}, grpc {}", config.http, config.grpc);
-        self.router = Some(self.start("router", &arguments, &at)?);
+        self.router = Some(self.start("router", &[&arguments[..], &self.of_router].concat(), &at)?);
         Ok(())
     }
 

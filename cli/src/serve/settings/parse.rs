@@ -41,23 +41,6 @@ pub(crate) fn span(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses a number of bytes above zero, alone or with a unit. Units are powers of 1,024.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    let shift = match unit.trim() {
-        "" | "B" => 0,
-        "KiB" => 10,
-        "MiB" => 20,
-        "GiB" => 30,
-        "TiB" => 40,
-        _ => return Err("use a whole number of bytes, or one with KiB, MiB, GiB or TiB, such as 64MiB".into()),
-    };
-    let number: u64 = number.parse().map_err(|_| "use a whole number, such as 64MiB".to_owned())?;
-    let bytes = number.checked_mul(1 << shift).ok_or("it is beyond any machine")?;
-    if bytes == 0 { Err("it must be above zero".into()) } else { Ok(bytes) }
-}
-
 /// Refuses to listen at an address that other machines can reach, unless `anywhere` is true.
 pub(crate) fn listens(address: &str, anywhere: bool) -> Result<(), String> {
     let host = host(address);

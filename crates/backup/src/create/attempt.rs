@@ -114,7 +114,7 @@ impl<'a> BackupAttempt<'a> {
         cluster: PinnedCluster,
         source: BackupSource,
     ) -> Result<BackupContent, Failure> {
-        let PinnedCluster { catalogue, mut shards } = cluster;
+        let PinnedCluster { catalogue, mut shards, .. } = cluster;
         // Neighbours are mostly on different nodes, each of which has a rate limit of its own.
         shards.sort_by_key(|shard| shard.pin.shard);
         self.session.begin(Step::CopyTails);

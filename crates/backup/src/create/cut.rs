@@ -8,10 +8,12 @@ use futures::future::join_all;
 use meridian_client::health::{ClusterHealth, GroupHealth, group_names, list};
 use meridian_meta::{Catalogue, Refused};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, GroupId, Mutant, NodeId, ShardId};
+use meridian_types::{Code, Failure, GroupId, Mutant, NodeId, ShardId, Timestamp};
 
-use super::attempt::BackupAttempt;
+use super::attempt::{BackupAttempt, PinnedShard};
 use super::{BackupSource, PinnedCluster};
+use crate::clock::ClusterClock;
+use crate::follow::Follower;
 use crate::session::{AdminSession, Router, Step};
 
 /// Longest wait for one leader.
@@ -21,17 +23,44 @@ const CUTS_MAX: u32 = 3;
 
 type ShardsByNode = BTreeMap<NodeId, Vec<v1::ShardRef>>;
 
+/// One moment in all shards.
+#[derive(Clone, Debug)]
+pub(crate) struct Cut {
+    /// The catalogue as it was read, with resizes that are not published.
+    pub(crate) read: Catalogue,
+    /// The last entry of each shard.
+    pub(crate) ends: BTreeMap<u32, v1::LogId>,
+    /// A time at which all leaders delayed their replies. So the cut has all that was acknowledged before it, and
+    /// nothing that was sent after it.
+    pub(crate) time: Timestamp,
+    /// The nodes whose replicas of each shard serve, the leader's first.
+    pub(crate) sources: BTreeMap<u32, Vec<NodeId>>,
+}
+
+impl Cut {
+    /// Returns the catalogue that fits the cut.
+    pub(crate) fn catalogue(&self) -> Catalogue {
+        self.read.clone().without_resizes()
+    }
+}
+
 /// Pins a replica of each shard, and takes a cut.
-pub(super) async fn pin(attempt: &BackupAttempt<'_>) -> Result<PinnedCluster, Failure> {
+pub(super) async fn pin(
+    attempt: &BackupAttempt<'_>,
+    follower: Option<&Follower<'_>>,
+) -> Result<PinnedCluster, Failure> {
     let session = attempt.session;
-    let sources = assign(session, |group, leader| {
+    let sources = assign(&session.status().await?, |group, leader| {
         attempt.sources.choose(ShardId(group.id.0), leader, group.serving.iter().copied())
-    });
-    let sources = sources.await?;
+    })?;
     let mut shards = attempt.pin_all(sources.clone(), BackupSource::Cut).await?;
     let mut cuts = 1;
-    let (catalogue, ends) = loop {
-        match take_cut(session).await {
+    let cut = loop {
+        let taken = match follower {
+            Some(follower) => Box::pin(follower.cut_for_backup()).await,
+            None => take_cut(session, None).await,
+        };
+        match taken.and_then(|cut| check_reaches(&cut, &shards).map(|()| cut)) {
             Err(failure) if failure.code == Code::NotReady && cuts < CUTS_MAX => {
                 session.pause_after(cuts, &failure).await
             }
@@ -39,15 +68,18 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>) -> Result<PinnedCluster, Fa
         }
         cuts += 1;
     };
+    let catalogue = cut.catalogue();
     check_covers(&sources, &catalogue)?;
-    shards.iter_mut().for_each(|shard| shard.reply.last = ends.get(&shard.pin.shard).copied());
-    Ok(PinnedCluster { catalogue, shards })
+    shards.iter_mut().for_each(|shard| shard.reply.last = cut.ends.get(&shard.pin.shard).copied());
+    Ok(PinnedCluster { catalogue, shards, time: follower.map(|_| cut.time) })
 }
 
-/// Returns the catalogue, and the last entry of each of its shards.
-async fn take_cut(session: &AdminSession) -> Result<(Catalogue, BTreeMap<u32, v1::LogId>), Failure> {
-    let leaders = assign(session, |_, leader| leader).await?;
-    let before = session.catalogue().await?.without_resizes();
+/// Takes a cut. The catalogue is read only if it differs from the `known` one.
+pub(crate) async fn take_cut(session: &AdminSession, known: Option<&Catalogue>) -> Result<Cut, Failure> {
+    let status = session.status().await?;
+    let (clock, leaders) = (ClusterClock::of(session, &status), assign(&status, |_, leader| leader)?);
+    let first = session.catalogue_unless(known).await?;
+    let before = first.clone().without_resizes();
     if before.restores().values().any(|restore| restore.name.is_none()) {
         return Err(Refused::Restoring("the cluster".into()).into());
     }
@@ -57,6 +89,9 @@ async fn take_cut(session: &AdminSession) -> Result<(Catalogue, BTreeMap<u32, v1
     session.begin(Step::Cut);
     let begun = requests.clone().map(|request| session.call_for(Duration::ZERO, Router::begin_cut, request));
     let begun = join_all(begun.map(|call| session.within(LEADER_MAX, call))).await;
+    // Nodes of 0.3 tell no time.
+    let times: Option<Vec<i64>> = begun.iter().map(|reply| reply.as_ref().ok()?.time).collect();
+    let time = times.and_then(|times| Timestamp::new(times.into_iter().max()?).ok()).unwrap_or_else(|| clock.now());
     session.begin(Step::Confirm);
     // Also after a failure, since this releases the replies.
     let confirmed = requests.map(|request| session.call_for(Duration::ZERO, Router::confirm_cut, request));
@@ -67,20 +102,43 @@ async fn take_cut(session: &AdminSession) -> Result<(Catalogue, BTreeMap<u32, v1
         confirmed.map_err(of_leader)?;
     }
     // A field is in the catalogue before any shard has it, and an epoch before its shards have rows.
-    let after = session.catalogue().await?.without_resizes();
+    let second = session.catalogue_unless(Some(&first)).await?;
+    let after = second.clone().without_resizes();
     if !before.has_layout_of(&after) || ends.len() != after.shards().len() {
         return Err(changed());
     }
-    Ok((if Mutant::CatalogueFirst.is_planted() { before } else { after }, ends))
+    let health = ClusterHealth::of(&status);
+    let sources = health.groups().iter().map(|group| {
+        let followers = group.serving.iter().copied().filter(|node| Some(*node) != group.leader);
+        (group.id.0, group.leader.into_iter().chain(followers).collect())
+    });
+    Ok(Cut {
+        read: if Mutant::CatalogueFirst.is_planted() { first } else { second },
+        ends,
+        time,
+        sources: sources.collect(),
+    })
+}
+
+/// Refuses a cut before the end of some pinned files. A follower may apply an entry before its leader does.
+fn check_reaches(cut: &Cut, shards: &[PinnedShard]) -> Result<(), Failure> {
+    let is_ahead =
+        |shard: &&PinnedShard| cut.ends.get(&shard.pin.shard).is_some_and(|end| shard.reply.next_index > end.index + 1);
+    shards.iter().find(is_ahead).map_or(Ok(()), |shard| {
+        Err(Failure::new(
+            Code::NotReady,
+            format!("the leader of {} is behind another replica", ShardId(shard.pin.shard)),
+        ))
+    })
 }
 
 /// Gives each shard to the node that `choose` names, which is told the leader. Fails if a group has none. Leaves out
 /// the shards of a resize that is not published: they have no rows, and may never get a leader.
-async fn assign(
-    session: &AdminSession,
+fn assign(
+    status: &v1::ClusterStatusReply,
     choose: impl Fn(&GroupHealth, NodeId) -> NodeId,
 ) -> Result<ShardsByNode, Failure> {
-    let mut status = session.status().await?;
+    let mut status = status.clone();
     status.shards.retain(|shard| shard.range.is_some());
     let health = ClusterHealth::of(&status);
     check_leaders(&status, &health)?;

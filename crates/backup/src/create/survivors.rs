@@ -43,7 +43,7 @@ pub(super) async fn pin(
     shards.retain(|shard| catalogue.shards().contains_key(&ShardId(shard.pin.shard)));
     shards.sort_by_key(|shard| shard.reply.fence);
     complete(session, &mut catalogue, &shards)?;
-    Ok(PinnedCluster { catalogue, shards })
+    Ok(PinnedCluster { catalogue, shards, time: None })
 }
 
 /// Returns the shards of which a node has a replica, by the catalogue or by its own reports. Either may have missed a
@@ -59,7 +59,7 @@ fn shards_on(node: NodeId, catalogue: &Catalogue, statuses: [&v1::ClusterStatusR
 async fn best_catalogue(session: &AdminSession, nodes: &BTreeSet<NodeId>) -> Result<Catalogue, Failure> {
     let mut best: Option<v1::ReadCatalogueReply> = None;
     for node in nodes {
-        let request = v1::ReadCatalogueRequest { node: node.0 };
+        let request = v1::ReadCatalogueRequest { node: node.0, ..<_>::default() };
         let reply = session.call_for(SOURCE_PATIENCE, Router::read_catalogue, request).await?;
         best = best.into_iter().chain([reply]).max_by_key(|reply| reply.last.map(LogPosition::from));
     }

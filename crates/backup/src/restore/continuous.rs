@@ -8,29 +8,25 @@ use meridian_types::{ClusterVersion, Code, ContinuousDefinition, Failure, Timest
 
 use super::expiry;
 
-/// Returns the reason why a query of the backup is not restored with its `database`, if there is one.
-pub(super) fn reason_to_leave_out(
+/// Returns a query of the backup as it is restored with its `database`, or the reason why it is left out.
+pub(super) fn restored(
     definition: &ContinuousDefinition,
     database: &SavedDatabase,
     saved: &Catalogue,
     target: &Catalogue,
     now: Timestamp,
-) -> Option<String> {
-    // A statement names its database and its policies, so it is restored only with all of them, under their names.
-    if definition.database != database.name {
-        return Some("the database gets another name".into());
-    }
-    let query = match ContinuousQuery::parse(&definition.statement) {
-        Ok(query) => query,
-        Err(failure) => return Some(format!("it cannot be read ({failure})")),
-    };
+) -> Result<ContinuousDefinition, String> {
+    let query =
+        ContinuousQuery::parse(&definition.statement).map_err(|failure| format!("it cannot be read ({failure})"))?;
     let (written, _) = query.target_policy();
-    if written != database.name {
-        return Some(format!("it would overwrite rows of database {written:?}, which is not restored"));
+    if written != definition.database {
+        return Err(format!("it would overwrite rows of database {written:?}, which is not restored"));
     }
-    let would_spoil =
-        target.cluster_version() < ClusterVersion::V0_4 && expiry::outlasts_its_rows(saved, database, now);
-    would_spoil.then(|| "before `meridian cluster upgrade` it would compute windows whose rows have expired".into())
+    if target.cluster_version() < ClusterVersion::V0_4 && expiry::outlasts_its_rows(saved, database, now) {
+        return Err("before `meridian cluster upgrade` it would compute windows whose rows have expired".into());
+    }
+    let renamed = (definition.database != database.name).then(|| query.renamed(&definition.database, &database.name));
+    Ok(renamed.flatten().unwrap_or_else(|| definition.clone()))
 }
 
 /// Refuses if the target has queries that would read the restored database and write into another one.

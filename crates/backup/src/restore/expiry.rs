@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use futures::TryStreamExt;
 use meridian_meta::{Catalogue, SavedDatabase};
 use meridian_shard::written_time_spans;
 use meridian_types::{Code, DatabaseId, Failure, Timestamp};
@@ -84,8 +85,9 @@ async fn time_spans(backup: &StoredBackup<'_>, databases: BTreeSet<DatabaseId>) 
         if let Some(manifest) = backup.manifest(shard).await? {
             widen(&mut spans, manifest.time_spans());
         }
-        for file in &shard.tail {
-            widen(&mut spans, written_time_spans(&backup.tail(file).await?));
+        let mut tails = backup.tails(shard);
+        while let Some(tail) = tails.try_next().await? {
+            widen(&mut spans, written_time_spans(&tail));
         }
     }
     Ok(spans)

@@ -12,6 +12,7 @@ use meridian_types::{Code, DatabaseId, Failure, ShardId, Timestamp};
 
 use super::RestoreRun;
 use super::cold::is_object;
+use super::stored::TAILS_AT_ONCE;
 use crate::cold::run_task;
 use crate::replication::await_replicas;
 use crate::session::{Router, SHARDS_AT_ONCE, Step};
@@ -87,9 +88,10 @@ async fn seed(run: &RestoreRun<'_>, saved: &SavedShard, new: &Shard) -> Result<V
     let node = new.home().unwrap_or_default().0;
     let shard = new.id.0;
     let local = saved.files.iter().filter(|file| !is_object(file));
-    for file in local.clone().chain(&saved.tail) {
+    for file in local.clone() {
         upload(run, file, new).await?;
     }
+    stream::iter(&saved.tail).map(Ok).try_for_each_concurrent(TAILS_AT_ONCE, |file| upload(run, file, new)).await?;
     let files = local.map(to_wire).collect();
     let request = v1::SeedShardRequest { node, shard, files, tail: saved.tail.iter().map(to_wire).collect() };
     let mut looks = 0;

@@ -9,7 +9,7 @@ use meridian_meta::{
     RestoreStep, Rules, SavedDatabase, SavedPlacement,
 };
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, RuleFile, Timestamp, split_policy};
+use meridian_types::{ClusterRoles, Code, Failure, GroupId, NodeId, RestoreId, RuleFile, Timestamp, split_policy};
 
 use super::cold::RestoredTier;
 use super::space::SpaceNeeded;
@@ -49,7 +49,7 @@ impl RestorePlan {
             policy.stored.retention = options.retention.unwrap_or(policy.stored.retention);
         }
         plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
-        plan.add_metric_settings(saved, options.database.as_ref());
+        plan.add_settings(saved, options.database.as_ref());
         plan.add_continuous_queries(session, (saved, &target), options.database.as_ref(), now);
         plan.add_rule_files(session, saved, options.database.as_ref(), now);
         if options.database.is_none() {
@@ -130,11 +130,13 @@ impl RestorePlan {
         Ok(())
     }
 
-    fn add_metric_settings(&mut self, saved: &Catalogue, choice: Option<&DatabaseChoice>) {
+    fn add_settings(&mut self, saved: &Catalogue, choice: Option<&DatabaseChoice>) {
         for database in &self.databases {
             let saved_name = choice.map_or(&*database.name, |choice| saved.policies().owner_of(&choice.name));
             let settings = saved.metric_settings().get(saved_name).cloned();
             self.stages.extend(settings.map(|settings| RestoreStage::MetricSettings(database.name.clone(), settings)));
+            let grace = saved.drop_graces().get(saved_name);
+            self.stages.extend(grace.map(|grace| RestoreStage::DropGrace(database.name.clone(), *grace)));
         }
     }
 
@@ -148,12 +150,14 @@ impl RestorePlan {
         let all = saved.continuous_queries().iter();
         let alone = self.databases.first().filter(|_| choice.is_some());
         for (id, query) in all.filter(|(_, query)| choice.is_none_or(|choice| choice.name == query.database)) {
-            match alone.and_then(|database| continuous::reason_to_leave_out(query, database, saved, target, now)) {
-                Some(reason) => session.notice(format!("left out, because {reason}: {}", query.statement)),
-                None => {
+            let restored =
+                alone.map_or(Ok(query.clone()), |database| continuous::restored(query, database, saved, target, now));
+            match restored {
+                Err(reason) => session.notice(format!("left out, because {reason}: {}", query.statement)),
+                Ok(query) => {
                     let name = (query.database.clone(), query.name.clone());
                     let protected = saved.protected_windows().get(id).cloned();
-                    self.stages.push(RestoreStage::ContinuousQuery(query.clone()));
+                    self.stages.push(RestoreStage::ContinuousQuery(query));
                     self.stages.extend(protected.map(|windows| RestoreStage::ProtectedWindows(name, windows)));
                 }
             }
@@ -204,7 +208,11 @@ impl RestorePlan {
             match own.get(hash).or_else(|| own.values().find(|known| known.name == token.name)) {
                 Some(known) => session
                     .notice(format!("token {:?} is left out: the cluster keeps its {:?}", token.name, known.name)),
-                None => self.stages.push(RestoreStage::Token(*hash, token.clone())),
+                None => {
+                    self.stages.push(RestoreStage::Token(*hash, token.clone()));
+                    let roles = Some(token.roles.cluster).filter(|roles| *roles != ClusterRoles::NONE);
+                    self.stages.extend(roles.map(|roles| RestoreStage::ClusterRoles(*hash, roles)));
+                }
             }
         }
     }
@@ -258,8 +266,8 @@ fn rules_for(placement: &str, saved: &Catalogue, target: &Catalogue, ignore_plac
     (catalogue.rules(name), catalogue.reader_rules(name))
 }
 
-fn describe(session: &AdminSession, StoredBackup { index, .. }: &StoredBackup<'_>) {
-    session.notice(format!("backup {} of cluster {}", index.id, index.cluster));
+fn describe(session: &AdminSession, StoredBackup { index, description, .. }: &StoredBackup<'_>) {
+    session.notice(description.clone());
     if index.content.is_from_survivors {
         session.notice(
             "it was made from survivors: acknowledged writes may be missing, and deleted rows may return".into(),

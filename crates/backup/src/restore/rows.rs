@@ -83,8 +83,8 @@ async fn open(
     let seed = env.rng.u64();
     let opened = in_job(env, move || OfflineShard::in_scratch(disk, dir, snapshot, seed)).await;
     let mut shard = opened.map_err(|error| failure_of(saved.id, scratch, error))?;
-    for file in &saved.tail {
-        let tail = run.backup.tail(file).await?;
+    let mut tails = run.backup.tails(saved);
+    while let Some(tail) = tails.try_next().await? {
         let replayed = in_job(env, move || shard.replay(&tail).map(|()| shard)).await;
         shard = replayed.map_err(|error| failure_of(saved.id, scratch, error))?;
     }

@@ -1,45 +1,71 @@
-//! A backup in its archive, with its catalogue, manifests and log tails decoded.
+//! A backup in its archive, with its catalogue, manifests and log tails decoded. Restore points make its tails longer,
+//! and change its catalogue, so the rest of a restore does not know of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use meridian_archive::{Archive, BackupId, BackupIndex, SavedFile, SavedShard, is_from_future};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use meridian_archive::{
+    Archive, BackupIndex, CLOCK_DIFFERENCE_NANOS_MAX, PointPiece, SavedFile, SavedShard, SavedState, is_from_future,
+};
 use meridian_client::health::list;
 use meridian_engine::{MANIFEST, SavedManifest};
 use meridian_meta::Catalogue;
 use meridian_raft::{LogTail, decode_tail};
-use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ShardId, Timestamp};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Duration, Failure, ShardId, Timestamp};
 
+use super::RestoreOptions;
 use crate::session::AdminSession;
+
+/// Files of a tail that are read at a time. Restore points add hundreds of small ones.
+pub(super) const TAILS_AT_ONCE: usize = 8;
 
 /// The backup that a restore reads.
 pub(super) struct StoredBackup<'a> {
     archive: &'a Archive,
+    /// With the id and the time of the last restore point, and the pieces of all.
     pub(super) index: BackupIndex,
     pub(super) catalogue: Catalogue,
+    /// The files of the tails that are pieces of restore points, by their names.
+    pieces: BTreeMap<String, PointPiece>,
+    /// A sentence that says what is restored.
+    pub(super) description: String,
 }
 
 impl<'a> StoredBackup<'a> {
     pub(super) async fn open(
         session: &AdminSession,
         archive: &'a Archive,
-        id: Option<&BackupId>,
+        options: &RestoreOptions,
         now: Timestamp,
     ) -> Result<Self, Failure> {
-        let index = if id.is_some() { archive.index(id).await? } else { newest(session, archive, now).await? };
-        if id.is_some() && is_from_future(index.time, now) {
-            session.notice(format!("warning: backup {} is dated in the future, so a clock is or was wrong", index.id));
-        }
+        let state = choose(session, archive, options, now).await?;
+        let description = describe(&state, options.at);
+        let (id, time) = (state.id().clone(), state.time());
+        let SavedState { backup: mut index, points, .. } = state;
         let version = index.content.cluster_version;
         if version > ClusterVersion::NEWEST {
             let text = format!("backup {} has the formats of {version}: restore it with that release", index.id);
             return Err(Failure::new(Code::WrongVersion, text));
         }
+        let (mut pieces, mut changes) = (BTreeMap::new(), Vec::new());
+        for piece in points.into_iter().flat_map(|point| point.pieces) {
+            let Some(id) = piece.shard else {
+                changes.push(archive.read_piece(&piece).map_ok(Vec::from).try_concat());
+                continue;
+            };
+            let shard = index.content.shards.iter_mut().find(|shard| shard.id == id);
+            shard.ok_or_else(|| damaged(id, "only a restore point has it"))?.tail.push(piece.file.clone());
+            pieces.insert(piece.file.name.clone(), piece);
+        }
+        let changes: Vec<Vec<u8>> = stream::iter(changes).buffered(TAILS_AT_ONCE).try_collect().await?;
         let bytes = archive.read_all(&index.cluster, &index.content.catalogue).await?;
-        let catalogue = Catalogue::decode(&bytes).map_err(|error| damaged("the catalogue", error))?;
-        Ok(Self { archive, index, catalogue })
+        let catalogue = Catalogue::decode(&bytes)
+            .and_then(|saved| if changes.is_empty() { Ok(saved) } else { saved.with_changes(&changes) });
+        let catalogue = catalogue.map_err(|error| damaged("the catalogue", error))?;
+        Ok(Self { archive, index: BackupIndex { id, time, ..index }, catalogue, pieces, description })
     }
 
     pub(super) fn shard(&self, id: ShardId) -> Result<&SavedShard, Failure> {
@@ -55,7 +81,10 @@ impl<'a> StoredBackup<'a> {
 
     /// Reads a file in parts. Its hash is checked at the end.
     pub(super) fn read(&self, file: &SavedFile) -> BoxStream<'static, Result<Bytes, Failure>> {
-        self.archive.read(&self.index.cluster, file)
+        match self.pieces.get(&file.name) {
+            Some(piece) => self.archive.read_piece(piece),
+            None => self.archive.read(&self.index.cluster, file),
+        }
     }
 
     /// Returns `None` for a shard that was never flushed.
@@ -77,8 +106,56 @@ impl<'a> StoredBackup<'a> {
         Ok(Some((manifest, shard.files.iter().filter(|file| needed.contains(&file.name)).collect())))
     }
 
-    pub(super) async fn tail(&self, file: &SavedFile) -> Result<LogTail, Failure> {
-        decode_tail(self.archive.read_all(&self.index.cluster, file).await?).map_err(|error| damaged(&file.name, error))
+    /// Reads the log of a shard after its snapshot, in order.
+    pub(super) fn tails(&self, shard: &SavedShard) -> BoxStream<'static, Result<LogTail, Failure>> {
+        let files = Vec::from_iter(shard.tail.iter().map(|file| (file.name.clone(), self.read(file))));
+        let decode = |(name, parts): (String, BoxStream<'static, Result<Bytes, Failure>>)| async move {
+            decode_tail(parts.map_ok(Vec::from).try_concat().await?.into()).map_err(|error| damaged(name, error))
+        };
+        stream::iter(Vec::from_iter(files.into_iter().map(decode))).buffered(TAILS_AT_ONCE).boxed()
+    }
+}
+
+async fn choose(
+    session: &AdminSession,
+    archive: &Archive,
+    options: &RestoreOptions,
+    now: Timestamp,
+) -> Result<SavedState, Failure> {
+    // Later restore points are dated by a wrong clock.
+    let latest = now.saturating_add(CLOCK_DIFFERENCE_NANOS_MAX);
+    let state = match (&options.id, options.at) {
+        (_, Some(at)) if at > latest => {
+            let text =
+                format!("{at} is in the future, since the cluster's time is {now}: check the date and the time zone");
+            return Err(Failure::new(Code::BadRequest, text));
+        }
+        (Some(id), None) => archive.state_of(id).await?,
+        (Some(id), Some(at)) => archive.state_at(&archive.state_of(id).await?.backup.cluster, at).await?,
+        (None, Some(at)) => archive.state_at(&newest(session, archive, now).await?.cluster, at).await?,
+        (None, None) => archive.state_after(newest(session, archive, now).await?, latest).await?,
+    };
+    if options.id.is_some() && is_from_future(state.time(), now) {
+        session.notice(format!("warning: backup {} is dated in the future, so a clock is or was wrong", state.id()));
+    }
+    if let Some(later) = &state.unusable {
+        session.notice(format!(
+            "warning: the restore points up to {} cannot be used, because their backup is not complete, or it or a \
+             point before them was deleted",
+            later.time()
+        ));
+    }
+    Ok(state)
+}
+
+fn describe(state: &SavedState, at: Option<Timestamp>) -> String {
+    let (id, time, cluster) = (state.id(), state.time(), &state.backup.cluster);
+    let milliseconds = |at: Timestamp| at.nanos().saturating_sub(time.nanos()).max(0) / 1_000_000 * 1_000_000;
+    let lead = at.and_then(|at| Some(format!(", {} before {at}", Duration::from_nanos(milliseconds(at))?)));
+    match (state.points.is_empty(), lead) {
+        (true, None) => format!("backup {id} of cluster {cluster}"),
+        (true, Some(lead)) => format!("backup {id} of cluster {cluster}, as of {time}{lead}"),
+        (false, lead) => format!("restore point {id} of cluster {cluster}, as of {time}{}", lead.unwrap_or_default()),
     }
 }
 

@@ -8,8 +8,8 @@ use meridian_proto::{ConvertError, limits_from_wire, metric_settings_from_wire, 
 use meridian_types::metrics::MetricSettings;
 use meridian_types::{
     Authentication, ClusterVersion, ContinuousDefinition, ContinuousQueryId, DatabaseId, DatabaseLimits, Duration,
-    Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ProtectedWindows, ReplicaId, SeriesKey, ShardId, Slot,
-    SlotTable, TimeRange, Timestamp, slot_of,
+    Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ProtectedWindows, ReplicaId, SeriesKey, SettingOverride,
+    ShardId, Slot, SlotTable, TimeRange, Timestamp, slot_of,
 };
 
 /// Region and addresses of a node. Each address is `host:port`.
@@ -110,6 +110,8 @@ pub struct Map {
     limits: Arc<BTreeMap<String, DatabaseLimits>>,
     metric_settings: Arc<BTreeMap<String, MetricSettings>>,
     cold_after: Arc<BTreeMap<DatabaseId, i64>>,
+    drop_graces: Arc<BTreeMap<DatabaseId, i64>>,
+    overrides: Arc<Vec<SettingOverride>>,
     rules_version: u64,
     tasks_version: u64,
     protected_windows: Arc<BTreeMap<ContinuousQueryId, ProtectedWindows>>,
@@ -156,6 +158,18 @@ impl Map {
     /// Returns the age at which the rows of a database move to the cold store, in nanoseconds, or 0.
     pub fn cold_after(&self, database: DatabaseId) -> i64 {
         self.cold_after.get(&database).copied().unwrap_or(0)
+    }
+
+    /// Returns the time for which a database is kept after a drop, in nanoseconds.
+    #[doc(hidden)]
+    pub fn drop_grace(&self, database: DatabaseId) -> i64 {
+        self.drop_graces.get(&database).copied().unwrap_or(0)
+    }
+
+    /// Returns the overrides of settings. Some may have ended.
+    #[doc(hidden)]
+    pub fn overrides(&self) -> &[SettingOverride] {
+        &self.overrides
     }
 
     /// Returns the databases that have settings for their metrics, by name.
@@ -306,6 +320,8 @@ impl Map {
             map.metric_settings = Arc::new(list.metric_settings.into_iter().map(metric_settings_from_wire).collect());
             let tiered = list.databases.iter().filter(|database| database.cold_after > 0);
             map.cold_after = Arc::new(tiered.map(|database| (DatabaseId(database.id), database.cold_after)).collect());
+            let graces = list.databases.iter().map(|database| (DatabaseId(database.id), database.drop_grace));
+            map.drop_graces = Arc::new(graces.filter(|(_, grace)| *grace > 0).collect());
             (map.rules_version, map.tasks_version) = (list.rules_version, list.tasks_version);
             let protected = list.protected_windows.into_iter().map(TryInto::try_into);
             map.protected_windows = Arc::new(protected.collect::<Result<_, _>>()?);
@@ -329,6 +345,9 @@ impl Map {
         }
         if let Some(list) = update.continuous_queries {
             map.continuous_queries = Arc::new(list.queries.into_iter().map(continuous_in).collect::<Result<_, _>>()?);
+        }
+        if let Some(list) = update.settings {
+            map.overrides = Arc::new(meridian_proto::overrides_from_wire(list));
         }
         if let Some(list) = update.fields {
             map.add_fields(list)?;

@@ -11,6 +11,8 @@ use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::backups_client::BackupsClient;
 use meridian_proto::v1::cold_tier_client::ColdTierClient;
 use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient;
+use meridian_proto::v1::operations_client::OperationsClient;
+use meridian_proto::v1::relay_client::RelayClient;
 use meridian_proto::v1::rule_store_client::RuleStoreClient;
 use meridian_proto::v1::shards_client::ShardsClient;
 use meridian_proto::v1::task_store_client::TaskStoreClient;
@@ -122,6 +124,15 @@ impl Channels {
         ShardsClient::new(self.channel(address, traffic))
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn operations(&self, address: &Arc<str>) -> OperationsClient<NodeChannel> {
+        OperationsClient::new(self.channel(address, Traffic::Calls(0)))
+            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn relay(&self, address: &Arc<str>) -> RelayClient<NodeChannel> {
+        RelayClient::new(self.channel(address, Traffic::Calls(0))).max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn cold_tier(&self, address: &Arc<str>) -> ColdTierClient<NodeChannel> {

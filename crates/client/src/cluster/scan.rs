@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,6 +50,8 @@ pub struct Scan {
     clock: Arc<dyn Clock>,
     /// `None` if the caller bounds its own waits.
     deadline: Option<Instant>,
+    /// Counts the bytes of the batches, for the caller.
+    received_bytes: Option<Arc<AtomicU64>>,
 }
 
 /// A version of the catalogue that holds everything acknowledged before the call.
@@ -81,6 +84,9 @@ impl Scan {
             };
             self.ended = part.end;
             if !part.batch.is_empty() {
+                self.received_bytes
+                    .iter()
+                    .for_each(|sum| _ = sum.fetch_add(part.batch.len() as u64, Ordering::Relaxed));
                 return Ok(Some(part.batch));
             }
         }
@@ -97,6 +103,12 @@ impl Scan {
     #[doc(hidden)]
     pub fn lift_deadline(&mut self) {
         self.deadline = None;
+    }
+
+    /// Adds the size of each batch to `sum`.
+    #[doc(hidden)]
+    pub fn count_bytes_in(&mut self, sum: &Arc<AtomicU64>) {
+        self.received_bytes = Some(Arc::clone(sum));
     }
 
     async fn part(&mut self) -> Result<v1::ScanReply, Failure> {
@@ -372,8 +384,20 @@ impl Cluster {
         let catalogue = catalogue_version.map(|version| CatalogueRead { version, claim: catalogue.pop() });
         let report = v1::ReadReport { witnesses, ..report.unwrap_or_default() };
         let witnesses = report.witnesses.iter().copied().map(Witness::from).collect();
-        let scan =
-            Scan { witnesses, report, claims, votes, catalogue, tags, first, ended: false, replies, clock, deadline };
+        let scan = Scan {
+            witnesses,
+            report,
+            claims,
+            votes,
+            catalogue,
+            tags,
+            first,
+            ended: false,
+            replies,
+            clock,
+            deadline,
+            received_bytes: None,
+        };
         if scan.witnesses.iter().map(|witness| witness.shard).ne(shards.iter().copied()) {
             let failure = Failure::new(Code::Unreachable, "an answer did not begin with the witness of each shard");
             return Err(failure.into());

@@ -25,6 +25,9 @@ pub struct DatabaseRecord {
     /// Age at which rows move to the cold store, if they do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cold_after: Option<String>,
+    /// Time for which it can be undropped, if it has a grace period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drop_grace: Option<String>,
     /// Limit on the points that each router takes in a second, if one is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_points_per_second: Option<u64>,
@@ -47,6 +50,7 @@ impl From<v1::Database> for DatabaseRecord {
             shard_by: database.shard_by_some.then_some(database.shard_by),
             placement: if database.placement.is_empty() { "default".into() } else { database.placement },
             cold_after: (database.cold_after > 0).then(|| span(database.cold_after).to_string()),
+            drop_grace: (database.drop_grace > 0).then(|| span(database.drop_grace).to_string()),
             max_points_per_second: None,
             max_queries: None,
             max_series: None,

@@ -2,9 +2,11 @@
 
 use std::num::NonZeroUsize;
 
-use meridian_archive::{BackupSummary, KeepRule, is_from_future};
+use meridian_archive::{
+    Archive, BackupId, BackupSummary, CLOCK_DIFFERENCE_NANOS_MAX, KeepRule, PointSummary, SavedState, is_from_future,
+};
 use meridian_env::Env;
-use meridian_types::{Code, Duration, Failure};
+use meridian_types::{Code, Duration, Failure, Timestamp};
 use serde_json::json;
 
 use super::ArchiveUrl;
@@ -19,6 +21,9 @@ use crate::terminal::{output, table};
 pub(super) struct ListArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
+    /// List the restore points of `meridian backup follow` instead
+    #[arg(long)]
+    points: bool,
     /// One JSON object a line
     #[arg(long)]
     json: bool,
@@ -30,12 +35,12 @@ pub(super) struct ListArgs {
 pub(super) struct VerifyArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// The backup [default: the newest]
+    /// The backup, or a restore point with all that it builds on [default: the newest of either]
     #[arg(long)]
     id: Option<String>,
 }
 
-/// Remove old backups, and the files that no other one needs
+/// Remove old backups with their restore points, and the files that no other one needs
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("rules").required(true).multiple(true), after_help = "\
 A backup stays if either rule keeps it. The newest of each cluster always stays, and so does one
@@ -59,7 +64,11 @@ pub(super) struct PruneArgs {
 }
 
 pub(super) async fn list(env: &Env, args: ListArgs) -> Result<(), CliError> {
-    let mut list = args.archive.open(env).await?.list().await?;
+    let archive = args.archive.open(env).await?;
+    if args.points {
+        return list_points(&archive, args.json).await;
+    }
+    let mut list = archive.list().await?;
     if args.json {
         output::print(list.backups.iter().map(json_line).collect::<String>())?;
     } else {
@@ -76,9 +85,37 @@ pub(super) async fn list(env: &Env, args: ListArgs) -> Result<(), CliError> {
     for backup in list.backups.iter().filter(|backup| is_from_future(backup.time, env.clock.wall())) {
         output::say(&format!("warning: backup {} is dated in the future, so a clock is or was wrong", backup.id));
     }
+    if let Some(oldest) = list.backups.first() {
+        for (point, backup) in archive.newest_points(oldest.time, latest(env)).await? {
+            output::say(&format!("the newest restore point is of {}, after backup {backup}", point.time()));
+        }
+    }
     let last = list.unreadable.pop();
     list.unreadable.iter().for_each(|failure| output::say(&failure.message));
     last.map_or(Ok(()), |failure| Err(failure.into()))
+}
+
+async fn list_points(archive: &Archive, as_json: bool) -> Result<(), CliError> {
+    let points = archive.list_points().await?;
+    if as_json {
+        let line = |(point, backup): &(PointSummary, BackupId)| {
+            let (id, time, backup) = (point.id.to_string(), point.id.time().to_string(), backup.to_string());
+            output::json_line(
+                &json!({ "id": id, "time": time, "bytes": point.bytes, "backup": backup, "cluster": point.cluster }),
+            )
+        };
+        return output::print(points.iter().map(line).collect::<String>());
+    }
+    let row = |(point, backup): (PointSummary, BackupId)| {
+        vec![point.id.to_string(), point.id.time().to_string(), output::size(point.bytes), backup.to_string()]
+    };
+    let headings = [table::text("id"), table::text("time"), table::number("size"), table::text("after backup")];
+    output::print(table::render(&headings, points.into_iter().map(row)))
+}
+
+/// Returns the time after which a restore point counts as dated by a wrong clock.
+fn latest(env: &Env) -> Timestamp {
+    env.clock.wall().saturating_add(CLOCK_DIFFERENCE_NANOS_MAX)
 }
 
 fn row(backup: &BackupSummary) -> Vec<String> {
@@ -108,17 +145,24 @@ fn json_line(backup: &BackupSummary) -> String {
 
 pub(super) async fn verify(env: &Env, args: VerifyArgs) -> Result<(), CliError> {
     let archive = args.archive.open(env).await?;
-    let index = match args.id {
-        Some(id) => archive.index(Some(&id.parse()?)).await?,
+    let SavedState { backup: index, points, .. } = match args.id {
+        Some(id) => archive.state_of(&id.parse()?).await?,
         None => {
             let newest = archive.newest(env.clock.wall()).await?;
             newest.warnings().for_each(|warning| output::say(&warning));
-            newest.index
+            archive.state_after(newest.index, latest(env)).await?
         }
     };
-    let bad = archive.verify(&index).await?;
+    let bad = [archive.verify(&index).await?, archive.verify_points(&points).await?].concat();
     if bad.is_empty() {
         output::say(&format!("backup {} is intact: {}", index.id, output::size(index.bytes())));
+        if let Some(last) = points.last() {
+            output::say(&format!(
+                "so are its {} up to {}",
+                output::counted(points.len() as u64, "restore point"),
+                last.time
+            ));
+        }
         return Ok(());
     }
     bad.iter().for_each(|failure| output::say(&failure.message));

@@ -29,7 +29,7 @@ use rand::TryRng;
 
 use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret, Tasks};
 
-pub use audit::audit_file;
+pub use audit::{audit_file, log_file};
 pub use capacity::{available_cores, available_memory_bytes};
 pub use file_modes::make_files_private_unless_shared;
 pub use hangup::{ignore_hangup, reload_on_hangup};
@@ -70,8 +70,15 @@ pub fn env_with_threads(threads: usize) -> io::Result<Env> {
         usage: usage::usage,
         resident_bytes: usage::resident_bytes,
         audit: AuditLog::new(clock(), Tasks::real(), Arc::new(audit::Stderr)),
+        telemetry: Arc::default(),
         reload_requests: tokio::sync::watch::Sender::default(),
     })
+}
+
+/// Returns the name of this machine or container; empty if the system does not tell it.
+pub fn host_name() -> String {
+    let name = read_text("/proc/sys/kernel/hostname".as_ref()).ok().or_else(|| std::env::var("HOSTNAME").ok());
+    name.unwrap_or_default().trim().to_owned()
 }
 
 /// Draws the secret of a new token from the operating system.

@@ -117,6 +117,7 @@ impl SimHost {
             usage: || None,
             resident_bytes: || None,
             audit: AuditLog::new(Arc::new(self.clock.clone()), Tasks::simulated(), Arc::new(TraceSink)),
+            telemetry: Arc::default(),
             reload_requests: tokio::sync::watch::Sender::default(),
         }
     }

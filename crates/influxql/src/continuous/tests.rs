@@ -17,6 +17,18 @@ fn printed(text: &str) -> String {
 }
 
 #[test]
+fn a_rename_changes_the_names_of_that_database_and_nothing_else() {
+    let select =
+        |d: &str| format!("max(d) INTO {d}.d.d FROM (SELECT d FROM {d}..d), e..d WHERE d = 'd' GROUP BY time(1m)");
+    let known = query(&select("d")).unwrap();
+    let expected = printed(&statement(&select("\"new-d\"")).replace("ON d", "ON \"new-d\""));
+    let renamed = known.renamed("d", "new-d").unwrap();
+    assert_eq!((&*renamed.database, renamed.statement), ("new-d", expected));
+    assert_eq!(known.renamed("e", "f").unwrap().database, "d");
+    assert_eq!(known.renamed("q", "f"), None);
+}
+
+#[test]
 fn a_statement_is_printed_in_one_form_which_reads_back() {
     for (written, expected) in [
         (

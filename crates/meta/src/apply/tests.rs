@@ -7,6 +7,7 @@ mod continuous;
 mod left;
 mod metric_settings;
 mod moved;
+mod names;
 mod policies;
 mod raised;
 mod recovered;

@@ -83,7 +83,8 @@ impl Catalogue {
             "it cannot be dropped, because new databases are created in it".to_owned()
         } else if let Some(database) = self.databases.values().chain(staged).find(|database| database.placement == name)
         {
-            format!("it holds database {:?}: drop its databases first", database.name)
+            let flag = if self.retained_ids().contains(&database.id) { ", with --now" } else { "" };
+            format!("it holds database {:?}: drop its databases first{flag}", database.name)
         } else if self.has_rules(name) {
             return Ok(());
         } else {

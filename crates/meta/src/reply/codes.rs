@@ -20,6 +20,7 @@ impl Refused {
             Self::Policy(error) => error.code(),
             Self::Continuous(refusal) => refusal.code(),
             Self::RuleFiles(refusal) => refusal.code(),
+            Self::Names(refusal) => refusal.code(),
             Self::Cold(refusal) => refusal.code(),
             Self::Tasks(refusal) => refusal.code(),
             Self::MetricSettings(MetricSettingsError::Size(_)) => Code::OverLimit,

@@ -11,7 +11,7 @@ use crate::saved::{SavedDatabase, field_list};
 use crate::sections::Section;
 
 impl Catalogue {
-    pub(super) fn check_free_name(&self, name: &str) -> Result<(), Refused> {
+    pub(crate) fn check_free_name(&self, name: &str) -> Result<(), Refused> {
         if !database_name_is_valid(name) {
             return Err(Refused::DatabaseName(name.to_owned()));
         }

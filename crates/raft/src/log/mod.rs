@@ -134,7 +134,7 @@ impl Log {
     pub(crate) fn group(&self, group: GroupId, incarnation: Incarnation) -> GroupLog {
         let key = (group, incarnation);
         self.shared.create(key);
-        GroupLog { shared: Arc::clone(&self.shared), key }
+        GroupLog { shared: Arc::clone(&self.shared), key, traced: Arc::default() }
     }
 
     /// Removes a group. The call queues the removal, which is durable once the future is ready. Only for groups that no
@@ -199,6 +199,7 @@ impl Log {
 pub(crate) struct GroupLog {
     shared: Arc<SharedLog>,
     key: Key,
+    pub(crate) traced: Arc<crate::traced::TracedEntries>,
 }
 
 impl GroupLog {

@@ -44,7 +44,7 @@ const PART_BYTES_MIN: u64 = 4 << 10;
 #[derive(Debug)]
 pub(crate) struct Transfers {
     clock: Arc<dyn Clock>,
-    bytes_per_second: u64,
+    bytes_per_second: AtomicU64,
     permits: Semaphore,
     /// Readers need one of these as well, so that they always leave a transfer to the voters.
     reader_permits: Semaphore,
@@ -62,7 +62,7 @@ impl Transfers {
     pub(crate) fn new(clock: Arc<dyn Clock>, bytes_per_second: u64) -> Self {
         Self {
             clock,
-            bytes_per_second: bytes_per_second.max(1),
+            bytes_per_second: bytes_per_second.max(1).into(),
             permits: Semaphore::new(TRANSFERS_MAX),
             reader_permits: Semaphore::new(TRANSFERS_MAX - 1),
             next: Mutex::default(),
@@ -71,6 +71,11 @@ impl Transfers {
             count: AtomicU64::default(),
             sent_bytes: AtomicU64::default(),
         }
+    }
+
+    /// Changes the speed, also of the transfers that are under way.
+    pub(crate) fn set_rate(&self, bytes_per_second: u64) {
+        self.bytes_per_second.store(bytes_per_second.max(1), Ordering::Relaxed);
     }
 
     /// Returns the bytes of files that were sent since the node started.
@@ -96,7 +101,8 @@ impl Transfers {
     }
 
     fn part_bytes(&self) -> u64 {
-        (self.bytes_per_second / 8).clamp(PART_BYTES_MIN, limits::SNAPSHOT_PART_BYTES_MAX as u64)
+        (self.bytes_per_second.load(Ordering::Relaxed) / 8)
+            .clamp(PART_BYTES_MIN, limits::SNAPSHOT_PART_BYTES_MAX as u64)
     }
 
     /// Reads the part of a file that begins at `offset`, once it may be sent. Gives way to all other work.
@@ -108,7 +114,7 @@ impl Transfers {
 
     /// Waits until `bytes` more bytes may be sent.
     pub(crate) async fn throttle(&self, bytes: u64) {
-        let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_second);
+        let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_second.load(Ordering::Relaxed));
         let span = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
         let at = {
             let (mut next, now) = (self.next.lock(), self.clock.now());

@@ -39,8 +39,12 @@ impl Snapshotting {
     fn open(env: Env, mark: Option<AppliedMark>) -> Self {
         let jobs = Jobs::new(FakeMachine { mark, ..FakeMachine::default() }, env.clone(), watch::Sender::new(None));
         // The suite applies entries that it never appended.
-        let link =
-            LogLink { synced: watch::channel(Ok(u64::MAX)).1, committed: Arc::default(), uncache: Box::new(drop) };
+        let link = LogLink {
+            synced: watch::channel(Ok(u64::MAX)).1,
+            committed: Arc::default(),
+            traced: Arc::default(),
+            uncache: Box::new(drop),
+        };
         let spec = GroupSpec { group: GroupId(1), incarnation: Incarnation(1), replica: ReplicaId(1) };
         let adapter = Adapter::open(spec, Arc::clone(&jobs) as _, env.clone(), link).expect("it wrote the mark");
         Self { env, jobs, adapter, snapshot: Arc::default() }

@@ -304,6 +304,20 @@ groups:
           description: A restore would lose all that was written since.
           runbook_url: docs/operating/runbook.md#meridianbackupold
 
+      # A node forgets the time when it restarts. After 26 hours the alert above takes over, so this one also ends if a
+      # follower is stopped for good.
+      - alert: MeridianRestorePointOld
+        expr: |
+          time() - max by (cluster) (max_over_time(meridian_last_restore_point_timestamp_seconds[26h]) > 0)
+          > 300 < 26 * 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last restore point is {{ $value | humanizeDuration }} old
+          description: A restore would lose all that was written since.
+          runbook_url: docs/operating/runbook.md#meridianrestorepointold
+
       - alert: MeridianConnectDown
         expr: |
           up == 0

@@ -6,6 +6,7 @@
 {{- $token := empty $access.certs | ternary (include "meridian.security" . | fromJson).token "" }}
 {{- $secrets := dict "certs" $access.certs "public-ca" $access.ca "admin-token" $token "store-ca" $backup.caSecret }}
 {{- $container := include "meridian.backupContainer" (list . $backup $secrets) }}
+{{- $pod := include "meridian.backupPod" (list . $backup $secrets) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -14,6 +15,10 @@ metadata:
     {{- include "meridian.labels" (list . "backup") | nindent 4 }}
 spec:
   schedule: {{ quote $backup.schedule }}
+  {{- if $backup.every }}
+  # The follower makes the backups. Jobs that restore are still derived from this one.
+  suspend: true
+  {{- end }}
   timeZone: Etc/UTC
   concurrencyPolicy: Forbid
   jobTemplate:
@@ -27,11 +32,7 @@ spec:
             {{- toYaml . | nindent 12 }}
           {{- end }}
         spec:
-          {{- include "meridian.pod" (list . "jobs") | nindent 10 }}
-          {{- with $backup.serviceAccount }}
-          # The cloud adds a token of its own to the pod. That for the API of Kubernetes stays out.
-          serviceAccountName: {{ quote . }}
-          {{- end }}
+          {{- $pod | nindent 10 }}
           restartPolicy: Never
           # The image has no shell. An init container gives the order, and nothing is pruned after a failure.
           initContainers:
@@ -42,16 +43,57 @@ spec:
             - name: prune
               args: [backup, prune, {{ quote $url }}, --keep={{ $backup.keep }}]
               {{- $container | nindent 14 }}
-          volumes:
-            # For a job that is derived from this one to restore a database.
-            - name: scratch
-              emptyDir: {}
-            {{- with $backup.claim }}
-            - name: backups
-              persistentVolumeClaim:
-                claimName: {{ quote . }}
-            {{- end }}
-            {{- include "meridian.secretVolumes" $secrets | trim | nindent 12 }}
+{{- if $backup.every }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ include "meridian.name" . }}-follow
+  labels:
+    {{- include "meridian.labels" (list . "follow") | nindent 4 }}
+spec:
+  replicas: 1
+  # Two followers would do no harm, but a claim may not be mounted twice.
+  strategy:
+    type: Recreate
+  selector:
+    matchLabels:
+      {{- include "meridian.selector" (list . "follow") | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "meridian.selector" (list . "follow") | nindent 8 }}
+      {{- with (.Values.jobs).podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- $pod | nindent 6 }}
+      containers:
+        - name: follow
+          args: [backup, follow, {{ quote $url }}, --every={{ $backup.every }}, --keep={{ $backup.keep }}]
+          {{- $container | nindent 10 }}
+{{- end }}
+{{- end }}
+
+{{- /* Fields of a pod that runs `backup` commands. Takes a list: root, section, Secrets by folder. */}}
+{{- define "meridian.backupPod" -}}
+{{- $backup := index . 1 -}}
+{{ include "meridian.pod" (list (first .) "jobs") }}
+{{- with $backup.serviceAccount }}
+# The cloud adds a token of its own to the pod. That for the API of Kubernetes stays out.
+serviceAccountName: {{ quote . }}
+{{- end }}
+volumes:
+  # For a job that is derived from the CronJob to restore a database.
+  - name: scratch
+    emptyDir: {}
+  {{- with $backup.claim }}
+  - name: backups
+    persistentVolumeClaim:
+      claimName: {{ quote . }}
+  {{- end }}
+  {{- include "meridian.secretVolumes" (last .) | trim | nindent 2 }}
 {{- end }}
 
 {{- /* Fields with which a container can run any `backup` command. Takes a list: root, section, Secrets by folder. */}}
@@ -93,6 +135,9 @@ volumeMounts:
 {{- define "meridian.checkBackup" -}}
 {{- if and .url .claim }}
   {{- fail "backup.url and backup.claim are two places for the same backups: set only one" }}
+{{- end }}
+{{- if and .every (not .url) (not .claim) }}
+  {{- fail "backup.every needs a place for the restore points: set backup.url or backup.claim" }}
 {{- end }}
 {{- if and .url (not .secret) (not .serviceAccount) }}
   {{- fail (cat

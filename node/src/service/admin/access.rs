@@ -1,8 +1,8 @@
 //! Changes of tokens and of the limits of databases. The router has checked the caller, and writes the audit log.
 
-use meridian_meta::{Command, LimitsChange, Reply};
+use meridian_meta::{Command, LimitsChange, Reply, TokenChange};
 use meridian_proto::{ConvertError, limits_to_wire, metric_settings_to_wire, token_hash, v1};
-use meridian_types::Token;
+use meridian_types::{ClusterRoles, Token};
 
 use crate::control::series;
 use crate::node::Node;
@@ -19,7 +19,12 @@ pub(super) async fn create_token(
     let created = node.clock.now();
     let expires = (request.lifetime > 0).then(|| created.saturating_add(request.lifetime));
     let token = Token { name: request.name, roles: request.roles.unwrap_or_default().into(), created, expires };
-    let command = Command::CreateToken { hash: token_hash(&request.hash).map_err(malformed)?, token };
+    let hash = token_hash(&request.hash).map_err(malformed)?;
+    let command = match token.roles.cluster {
+        // Releases before 0.4 can read this one.
+        ClusterRoles::NONE => Command::CreateToken { hash, token },
+        roles => Command::Tokens(TokenChange::Create(hash, token, roles)),
+    };
     Ok(v1::CreateTokenReply { version: apply(node, &command).await? })
 }
 

@@ -1,4 +1,4 @@
-//! The service `Backups`. The router has checked that the caller is an admin, and writes the audit log.
+//! The service `Backups`. The router has checked the role of the caller, and writes the audit log.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use meridian_types::{Code, Failure, NodeId, RestoreId, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
 use super::refuse_router_call;
-use crate::backup::{cut, pins, survivor, uploads};
+use crate::backup::{cut, holds, pins, survivor, uploads};
 use crate::node::Node;
 use crate::service::write::seal::checked_time;
 use crate::service::{NodeService, deadline_in, status};
@@ -27,6 +27,10 @@ impl Backups for NodeService {
         }
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
+        let v1::ReadCatalogueRequest { known_cluster, known_version, .. } = request.into_inner();
+        if known_cluster == *node.cluster && known_version == node.catalogue().version() {
+            return served(Ok(v1::ReadCatalogueReply::default()));
+        }
         served(Ok(v1::ReadCatalogueReply { catalogue: node.in_job(Catalogue::encode).await.into(), last: None }))
     }
 
@@ -49,6 +53,15 @@ impl Backups for NodeService {
 
     async fn read_log(&self, request: Request<v1::ReadLogRequest>) -> Served<v1::ReadLogReply> {
         served(pins::read_log(&self.holder(request.get_ref().pin)?, request.into_inner()).await)
+    }
+
+    async fn hold_logs(&self, request: Request<v1::HoldLogsRequest>) -> Served<v1::BackupStepDone> {
+        holds::hold(&self.addressed(request.get_ref().node)?, request.into_inner());
+        served(Ok(DONE))
+    }
+
+    async fn read_tail(&self, request: Request<v1::ReadTailRequest>) -> Served<v1::ReadLogReply> {
+        served(holds::read_tail(&self.addressed(request.get_ref().node)?, request.into_inner()).await)
     }
 
     async fn read_file(&self, request: Request<v1::ReadFileRequest>) -> Served<v1::ReadFileReply> {

@@ -2,9 +2,9 @@
 //! shard has, so that no router can act as if it had not happened.
 
 use meridian_env::deadline;
-use meridian_meta::{Command, Reply};
+use meridian_meta::{Command, NameChange, Reply};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, PolicyChange, PolicyStep, limits};
+use meridian_types::{ClusterVersion, Code, Failure, PolicyChange, PolicyStep, limits};
 
 use crate::node::Node;
 use crate::service::deadline_in;
@@ -21,6 +21,20 @@ pub(super) async fn change(node: &Node, request: v1::ChangePolicyRequest) -> Res
         return Err((Failure::new(Code::OverLimit, message), None));
     }
     complete(node, &Command::ChangePolicy { change, now: node.clock.steady() }).await
+}
+
+/// Drops a database or a policy, which is retained if it has a grace period.
+pub(super) async fn drop_database(node: &Node, name: String) -> Result<u64, FailureWithLeader> {
+    let has_graces = || node.catalogue().cluster_version() >= ClusterVersion::V0_4;
+    if !has_graces() {
+        // This node's catalogue may be behind, and the older command knows no grace period.
+        node.read_meta(deadline_in(&node.env, 0)).await?;
+    }
+    let command = match has_graces() {
+        true => Command::Names(NameChange::Drop(name, node.clock.now())),
+        false => Command::DropDatabase { name },
+    };
+    complete(node, &command).await
 }
 
 /// Proposes a command, and waits until every shard has followed. Returns the version of the catalogue then.

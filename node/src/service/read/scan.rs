@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, try_join_all, try_join3};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use meridian_env::{Clock, Instant, Trace, deadline};
+use meridian_env::{Clock, Instant, Trace, TraceSpan, deadline, trace_span};
 use meridian_proto::{status_of, v1};
 use meridian_raft::{Group, UnconfirmedReads};
 use meridian_shard::Shard;
@@ -46,11 +46,13 @@ pub(crate) fn serve_each(node: Node, requests: Streaming<v1::ScanRequest>) -> Re
 /// Answers a scan: first the witnesses, then batches as the caller takes them. If the first part takes long, sends
 /// progress messages before it. Dropping the answer, or the wait for it, ends the work.
 pub(crate) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyStream, Status> {
-    let trace = || Trace::named(&request.traceparent).map(tracing::field::display);
-    let span = tracing::debug_span!("scan", node = %node.id, shards = request.shards.len(), trace = trace());
+    let (trace, shards) = (Trace::named(&request.traceparent), request.shards.len());
+    let span =
+        tracing::debug_span!("scan", node = %node.id, shards, trace = trace.as_ref().map(tracing::field::display));
+    let traced = trace_span!(&node.env, trace.as_ref(), "scan", otel.kind = "server", node = %node.id, shards);
     let every = Duration::from_millis(request.sign_every_ms.into());
     let (clock, is_working) = (Arc::clone(&node.env.clock), Arc::default());
-    let mut answer = answer(node, request, Arc::clone(&is_working)).instrument(span).boxed();
+    let mut answer = answer(node, request, Arc::clone(&is_working), traced).instrument(span).boxed();
     if every.is_zero() {
         return answer.await;
     }
@@ -90,7 +92,12 @@ fn with_progress(
 /// Returns the answer once its first part is ready. `is_working` is true while the plan is being decoded, or shards
 /// are being read. The shards are read while their leaders are being confirmed. Nothing is returned before that, unless
 /// the caller confirms the leaders itself.
-async fn answer(node: Node, request: v1::ScanRequest, is_working: Arc<AtomicBool>) -> Result<ReplyStream, Status> {
+async fn answer(
+    node: Node,
+    request: v1::ScanRequest,
+    is_working: Arc<AtomicBool>,
+    traced: TraceSpan,
+) -> Result<ReplyStream, Status> {
     let rules = ReadRules::new(request.rules.as_ref());
     // A long pattern takes seconds to compile, and may have to wait for a thread.
     is_working.store(true, Ordering::Relaxed);
@@ -108,7 +115,7 @@ async fn answer(node: Node, request: v1::ScanRequest, is_working: Arc<AtomicBool
     let catalogue = if request.catalogue { read_catalogue(&node, &rules, until).await } else { None };
     let staleness = catalogue.as_ref().map_or(staleness, |read| read.staleness.max(staleness));
     votes.extend(node.meta.held_vote().filter(|_| request.catalogue));
-    let reader = ShardReader::new(&node, database, &plan, groups.len(), until);
+    let reader = ShardReader::new(&node, database, &plan, groups.len(), until, &traced);
     is_working.store(true, Ordering::Relaxed);
     let scans = read(&reader, groups, request.tags_only).inspect(|_| is_working.store(false, Ordering::Relaxed));
     // A failed scan does not end the call. Only a confirmed leader may return the failure, and a confirmation under way
@@ -136,7 +143,7 @@ async fn answer(node: Node, request: v1::ScanRequest, is_working: Arc<AtomicBool
     let mut report = report(staleness, positions);
     let witnesses = std::mem::take(&mut report.witnesses);
     let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags, report: Some(report) };
-    Ok(stream(node.clone(), start, plan.merged(answers, request.by_columns)))
+    Ok(stream(node.clone(), start, plan.merged(answers, request.by_columns), traced.clone()))
 }
 
 /// The version of this node's catalogue, for the answer to a scan.

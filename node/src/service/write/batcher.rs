@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use meridian_env::deadline;
+use meridian_env::{TraceSpan, deadline, trace_span};
 use meridian_raft::{Group, Header, ProposeError};
 use meridian_shard::{KIND_WRITE, Reply, Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, Failure, LogIndex, ReplicaId, ShardId};
@@ -31,6 +31,7 @@ pub(super) struct Waiting {
     pub(super) header: Header,
     pub(super) payload: Bytes,
     pub(crate) span: Span,
+    pub(super) traced: TraceSpan,
     /// Permit for the payload's bytes, held until the proposal has ended.
     pub(super) budget: OwnedSemaphorePermit,
     pub(crate) outcome: oneshot::Sender<Result<Reply, FailureWithLeader>>,
@@ -99,7 +100,13 @@ async fn propose(node: Node, group: Group<Shard>, entries: Vec<Waiting>) {
             ShardCommand::Batch(writes.collect()).encode(all[0].header)
         }
     };
+    let replicating = entries.iter().filter_map(|entry| {
+        let span = trace_span!(&node.env, entry.traced.trace(), "replicate", writes = entries.len());
+        Some((group.trace_entry(header.request, span.trace()?), span))
+    });
+    let replicating = Vec::from_iter(replicating);
     let proposed = group.propose(header, payload, node.env.clock.now() + DEADLINE_MAX).await;
+    drop(replicating);
     node.backups.cuts.delay_reply(&*node.env.clock).await;
     let outcomes: Vec<_> = match proposed {
         Ok((index, Reply::Batch(replies))) => replies.into_iter().map(|reply| Ok((index, reply))).collect(),
@@ -107,6 +114,9 @@ async fn propose(node: Node, group: Group<Shard>, entries: Vec<Waiting>) {
     };
     for (entry, proposed) in entries.into_iter().zip(outcomes) {
         let outcome = entry.span.in_scope(|| outcome(&node, &group, proposed));
+        if let Err((failure, _)) = &outcome {
+            entry.traced.fail(failure);
+        }
         drop(entry.budget);
         // The caller may have stopped waiting.
         let _ = entry.outcome.send(outcome);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_client::health::list;
-use meridian_env::{Class, Context, deadline, run};
+use meridian_env::{Class, Context, TraceSpan, deadline, run, trace_span};
 use meridian_proto::{request_id, v1};
 use meridian_raft::{DiskLevel, Group, Header, Machine};
 use meridian_shard::{KIND_WRITE, Reply, Shard};
@@ -53,6 +53,7 @@ pub(super) struct PreparedProposal {
     rules: RequiredVersion,
     context: Context,
     span: Span,
+    traced: TraceSpan,
     /// Permit for the payload's bytes, held until the proposal has ended.
     budget: OwnedSemaphorePermit,
 }
@@ -166,7 +167,10 @@ pub(super) async fn prepare_proposal(
         %request,
         trace = context.trace.as_ref().map(tracing::field::display),
     );
-    Ok(PreparedProposal { node: node.clone(), group, header, rules, context, span, budget })
+    let (id, shard) = (node.id, ShardId(entry.shard));
+    let traced =
+        trace_span!(&node.env, context.trace.as_ref(), "propose", otel.kind = "server", node = %id, %shard, bytes);
+    Ok(PreparedProposal { node: node.clone(), group, header, rules, context, span, traced, budget })
 }
 
 /// Returns the stamp of a request. Stamps never go back, so they do not follow a jump that may be corrected.
@@ -190,10 +194,10 @@ impl PreparedProposal {
             let message = "the deadline passed before it could be proposed";
             return Err(plain(Failure::new(Code::Overloaded, message).retry_after_ms(100)));
         }
-        let Self { node, group, header, span, budget, .. } = self;
+        let Self { node, group, header, span, traced, budget, .. } = self;
         let (outcome, reply) = oneshot::channel();
         let is_write = header.kind == KIND_WRITE;
-        node.submit(&group, Waiting { header, payload, span, budget, outcome });
+        node.submit(&group, Waiting { header, payload, span, traced, budget, outcome });
         if Mutant::AckBeforeMajority.is_planted() && is_write {
             let witness = group.machine().read().witness();
             return Ok(Reply::Written { witness, points: 0, series: Vec::new() });

@@ -24,6 +24,8 @@ pub(super) fn add_role(operation: &mut Operation, requirement: Requirement) {
         }
         Requirement::AnyRole => None,
         Requirement::Role(access) => Some(access.name()),
+        Requirement::Backup => Some("backup"),
+        Requirement::Monitor | Requirement::Status => Some("monitor"),
         Requirement::Admin | Requirement::Unserved => Some("admin"),
     };
     operation.security = Some(schemes().map(|(name, _)| SecurityRequirement::new(name, role)).into());

@@ -146,7 +146,7 @@ impl ApiRequest {
 
     async fn run(&self, form: &ApiForm<'_>, query: TextQuery) -> Result<TextReply, ApiError> {
         let timeout = form.duration("timeout")?.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
-        let deadline = self.router.env.clock.now() + timeout.min(self.router.config.query_timeout);
+        let deadline = self.router.env.clock.now() + timeout.min(self.router.config.query_timeout());
         let context = self.context.until(deadline);
         // Grafana's health check reads nothing, and must still fail with the token of another database.
         self.router.auth.map_with(&context, &self.database, &[Access::Read]).await?;
@@ -156,7 +156,7 @@ impl ApiRequest {
 
 pub(super) fn context_of(router: &HttpState, parts: &Parts) -> RequestContext {
     let caller: &Arc<Caller> = parts.extensions.get().expect("the guard adds it to each request");
-    router.auth.context(Arc::clone(caller), router.config.query_timeout, traceparent(&parts.headers))
+    router.auth.context(Arc::clone(caller), router.config.query_timeout(), traceparent(&parts.headers))
 }
 
 pub(super) fn lookup_query(router: &HttpState, database: String, lookup: PrometheusLookup) -> TextQuery {

@@ -63,7 +63,7 @@ pub(in crate::http) async fn flags(request: ApiRequest) -> ApiResponse {
     let flags = json!({
         "query.lookback-delta": "5m",
         "query.max-concurrency": QUERIES_RUNNING_MAX.to_string(),
-        "query.timeout": format!("{}ms", request.router.config.query_timeout.as_millis()),
+        "query.timeout": format!("{}ms", request.router.config.query_timeout().as_millis()),
         "storage.tsdb.retention.time": retention(&request).await?,
         "web.enable-admin-api": "false",
         "web.enable-otlp-receiver": "true",

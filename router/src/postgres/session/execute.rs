@@ -199,7 +199,7 @@ impl Session<'_> {
         let is_query = matches!(*portal.command, Command::Sql { returns_rows: true, .. });
         let kind = if is_query { RequestKind::Read } else { RequestKind::Change };
         let (router, bound) = (self.router, self.settings.max_staleness());
-        let timeout = self.settings.statement_timeout().unwrap_or(router.config.query_timeout);
+        let timeout = self.settings.statement_timeout().unwrap_or(router.config.query_timeout());
         let context = router.auth.context(Arc::clone(&self.caller), timeout, None);
         Box::pin(async move {
             self.check_transaction()?;

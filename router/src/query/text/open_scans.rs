@@ -67,7 +67,7 @@ impl OpenScans {
                 break (batch, scan.merged.is_done());
             }
         };
-        driver.service.metrics.rows_read.inc_by(batch.len() as u64);
+        driver.note_rows(batch.len() as u64);
         scan.rows += batch.len();
         scan.took += env.clock.now() - began;
         self.scans.push(scan);
@@ -98,7 +98,7 @@ impl OpenScans {
         if scan.merged.has_histograms() {
             return Ok(RunInput::Histograms);
         }
-        driver.service.metrics.rows_read.inc_by(series.len() as u64);
+        driver.note_rows(series.len() as u64);
         scan.series += series.len();
         let is_last = scan.merged.is_done();
         if !is_last {

@@ -174,13 +174,17 @@ impl SqlQuery {
     ) -> Result<Result<Vec<SqlPart>, Failure>, Failure> {
         let has_row_field = driver.map.map().cluster_version() >= ClusterVersion::V0_4;
         let (request, now) = (Box::new(self.request.clone()), driver.service.env.clock.wall().nanos());
+        let mut parsing = Some(driver.trace_parsing());
         worker.send(&ToWorker::Run { request, now, has_row_field }, &self.body).await?;
         let mut questions = WorkerQuestions::new(driver, &self.request.session.database);
         // Held back until there is data, because a query that has sent anything cannot begin again.
         let mut description = Some(Description::default());
         let mut failed = None;
         loop {
-            match worker.receive().await? {
+            let message = worker.receive().await?;
+            // The worker has parsed the statement when it first asks for something.
+            drop(parsing.take());
+            match message {
                 (FromWorker::Description(sent), _) => description = description.and(Some(sent)),
                 (FromWorker::Part, body) => {
                     let service = driver.service;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::try_join_all;
 use meridian_engine::View;
-use meridian_env::{Class, Instant, run};
+use meridian_env::{Class, Instant, TraceSpan, run, trace_span};
 use meridian_query::Plan;
 use meridian_raft::Group;
 use meridian_shard::Shard;
@@ -39,6 +39,7 @@ pub(super) struct ShardReader<'a> {
     plan: &'a ScanPlan,
     shards: usize,
     deadline: Instant,
+    traced: &'a TraceSpan,
     /// Number of values that may still be read inline.
     inline_values: AtomicU64,
 }
@@ -50,13 +51,16 @@ impl<'a> ShardReader<'a> {
         plan: &'a ScanPlan,
         shards: usize,
         deadline: Instant,
+        traced: &'a TraceSpan,
     ) -> Self {
-        Self { node, database, plan, shards, deadline, inline_values: AtomicU64::new(INLINE_VALUES_MAX) }
+        Self { node, database, plan, shards, deadline, traced, inline_values: AtomicU64::new(INLINE_VALUES_MAX) }
     }
 
     /// Returns the position in the log that the shard's result covers, and the parts of the result.
     pub(super) async fn rows(&self, group: Group<Shard>) -> Result<(ViewPosition, Vec<ShardScan>), Failure> {
         let _under_way = self.node.metrics.scans.begin(self.node.env.clock.now());
+        let shard = ShardId(group.spec().group.0);
+        let _traced = trace_span!(&self.node.env, self.traced.trace(), "scan shard", %shard);
         let opened = try_views(&group, self.database, self.plan).transpose()?;
         let Some((position, views)) = opened.and_then(|(position, views)| Some((position, self.load_inline(views)?)))
         else {

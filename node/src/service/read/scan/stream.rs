@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
-use meridian_env::{Class, deadline, run};
+use meridian_env::{Class, TraceSpan, deadline, run};
 use meridian_proto::v1;
 use meridian_types::Failure;
 use tokio::sync::mpsc;
@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 type PartSender = mpsc::Sender<Result<v1::ScanReply, Status>>;
 
 /// Streams the witnesses and the batches.
-pub(super) fn stream(node: Node, start: v1::ScanStart, answer: ScanAnswer) -> ReplyStream {
+pub(super) fn stream(node: Node, start: v1::ScanStart, answer: ScanAnswer, traced: TraceSpan) -> ReplyStream {
     let parts = async move {
         let (batch, left) = next_batch(&node, answer, Class::Scan).await;
         let first =
@@ -44,6 +44,7 @@ pub(super) fn stream(node: Node, start: v1::ScanStart, answer: ScanAnswer) -> Re
                 () = sender.closed() => {}
                 () = send_rest(&node, answer, &sender) => {}
             }
+            drop(traced);
         });
         first.chain(stream::poll_fn(move |context| receiver.poll_recv(context))).right_stream()
     };

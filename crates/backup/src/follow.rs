@@ -1,0 +1,250 @@
+//! Follows a cluster: stores a restore point every few seconds, and a backup now and then.
+//!
+//! The points form a chain, each with the log entries since the one before it. The cut of each backup is a link of that
+//! chain, so points go on while a backup is copied. If the chain breaks, the cut of the next backup begins a new one,
+//! which can be restored once that backup is complete.
+
+mod point; // copies the entries between two cuts
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::future::join_all;
+use meridian_archive::{Archive, BackupId, BackupIndex, KeepRule};
+use meridian_env::{Backoff, deadline};
+use meridian_proto::v1;
+use meridian_types::{ClusterVersion, Code, Failure, Kind, NodeId};
+use tokio::sync::{Mutex, Notify};
+
+use self::point::PointError;
+use crate::create::cut::{Cut, take_cut};
+use crate::create::{BackupSource, create_for};
+use crate::session::{AdminSession, CLEAN_UP_MAX, RENEW_EVERY, Router, live_nodes, may_pass};
+
+/// Pauses after a backup has failed. Each try may cost the nodes a flush.
+const BACKUP_BACKOFF: Backoff = Backoff::from_millis(500, 60_000);
+/// Longest pause after a point has failed.
+const POINT_RETRY_MAX: Duration = Duration::from_secs(1);
+
+/// The operator's choices for a follower.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowOptions {
+    /// Time between two restore points.
+    pub every: Duration,
+    /// Time between two backups. A restore replays the entries of up to this time.
+    pub backup_every: Duration,
+    /// If given, older backups are pruned after each new one.
+    pub keep: Option<meridian_types::Duration>,
+}
+
+/// A command that follows a cluster.
+pub(crate) struct Follower<'a> {
+    session: &'a AdminSession,
+    archive: &'a Archive,
+    options: FollowOptions,
+    /// Locked from the start of a cut until its point is stored.
+    chain: Mutex<Option<Chain>>,
+    is_broken: Notify,
+    /// What the nodes are asked to keep, and those that have been asked.
+    holds: parking_lot::Mutex<(v1::HoldLogsRequest, BTreeSet<NodeId>)>,
+}
+
+/// The end of a chain of restore points.
+struct Chain {
+    last: Cut,
+    /// The cuts that were taken for the backup under way.
+    offered: Vec<BackupId>,
+    /// The newest complete backup whose cut is a link. Without one, no point of the chain can be restored yet.
+    backup: Option<BackupId>,
+}
+
+/// Follows a cluster until the session is interrupted. Fails if the first backup cannot be made for a lasting reason,
+/// and later only if the cluster or the store refuses the credentials.
+pub async fn follow(session: &AdminSession, archive: &Archive, options: FollowOptions) -> Result<(), Failure> {
+    let request = v1::HoldLogsRequest { follower: session.env.rng.u64(), ..<_>::default() };
+    let (chain, is_broken, holds) = (Mutex::default(), Notify::new(), (request, BTreeSet::new()).into());
+    let follower = Follower { session, archive, options, chain, is_broken, holds };
+    session.interruptible(follower.check_release()).await?;
+    // A backup notices the interrupt by itself, and releases its pins and its lock first.
+    let failure = tokio::select! {
+        biased;
+        failure = Box::pin(follower.make_backups()) => failure,
+        failure = Box::pin(follower.make_points()) => failure,
+        never = follower.renew_holds() => match never {},
+    };
+    follower.hold(None).await;
+    if session.is_interrupted() { Ok(()) } else { Err(failure) }
+}
+
+impl Follower<'_> {
+    async fn check_release(&self) -> Result<(), Failure> {
+        let status = self.session.status().await?;
+        let too_old =
+            || Failure::new(Code::WrongVersion, "the router and all nodes must run 0.4 or later to be followed");
+        if live_nodes(&status).any(|(_, state)| state.newest < ClusterVersion::V0_4.number()) {
+            return Err(too_old());
+        }
+        let node = live_nodes(&status).next().map_or(0, |(node, _)| node.0);
+        let request = v1::HoldLogsRequest { node, ..self.holds.lock().0.clone() };
+        match self.session.call_for(Duration::ZERO, Router::hold_logs, request).await {
+            Err(failure) if failure.code == Code::WrongVersion => Err(too_old()),
+            Err(failure) if failure.kind() == Kind::NotAllowed => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes a backup whenever one is due, or the chain has none.
+    async fn make_backups(&self) -> Failure {
+        let (session, clock) = (self.session, &*self.session.env.clock);
+        let (mut has_succeeded, mut failures) = (false, 0);
+        loop {
+            let due = clock.now() + self.options.backup_every;
+            let pause = match Box::pin(create_for(session, self.archive, BackupSource::Cut, Some(self))).await {
+                Ok(index) => {
+                    (has_succeeded, failures) = (true, 0);
+                    self.note_backup(&index).await;
+                    self.options.every
+                }
+                Err(failure) if session.is_interrupted() || is_final(&failure, has_succeeded) => return failure,
+                Err(failure) => {
+                    session.notice(format!("warning: a backup has failed, and is tried again: {failure}"));
+                    failures += 1;
+                    BACKUP_BACKOFF.pause(&session.env.rng, failures)
+                }
+            };
+            let waiting = async {
+                clock.sleep(pause).await;
+                while failures == 0
+                    && self.has_backup().await
+                    && deadline(clock, due, self.is_broken.notified()).await.is_ok()
+                {}
+                Ok(())
+            };
+            if let Err(interrupt) = session.interruptible(waiting).await {
+                return interrupt;
+            }
+        }
+    }
+
+    async fn has_backup(&self) -> bool {
+        self.chain.lock().await.as_ref().is_some_and(|chain| chain.backup.is_some())
+    }
+
+    async fn note_backup(&self, index: &BackupIndex) {
+        if let Some(chain) = &mut *self.chain.lock().await
+            && std::mem::take(&mut chain.offered).contains(&index.id)
+        {
+            chain.backup = Some(index.id.clone());
+            self.hold(Some(chain)).await;
+        }
+        self.session.notice(format!("backup {} is complete, with {} new bytes", index.id, index.new_bytes));
+        if self.options.keep.is_some() {
+            match self.archive.prune(KeepRule { within: self.options.keep, last: None }, false).await {
+                Ok(report) => {
+                    report.removed.iter().for_each(|id| self.session.notice(format!("backup {id} is pruned")))
+                }
+                Err(failure) => self.session.notice(format!("warning: nothing is pruned this time: {failure}")),
+            }
+        }
+    }
+
+    /// Adds a point to the chain at each tick.
+    async fn make_points(&self) -> Failure {
+        let (session, clock) = (self.session, &*self.session.env.clock);
+        let (mut next, mut failures) = (clock.now() + self.options.every, 0);
+        loop {
+            clock.sleep_until(next).await;
+            next = (next + self.options.every).max(clock.now());
+            match self.add_point().await {
+                Ok(()) if std::mem::take(&mut failures) > 1 => session.notice("restore points are stored again".into()),
+                Ok(()) => {}
+                Err(failure) if is_final(&failure, true) => return failure,
+                Err(failure) => {
+                    failures += 1;
+                    // One failure is routine: a leader has changed, or a database was created during the cut.
+                    if failures == 2 {
+                        session.notice(format!("warning: no restore point can be stored for now: {failure}"));
+                    }
+                    next = clock.now() + self.options.every.min(POINT_RETRY_MAX);
+                }
+            }
+        }
+    }
+
+    async fn add_point(&self) -> Result<(), Failure> {
+        let mut chain = self.chain.lock().await;
+        let Some(Chain { last, .. }) = &*chain else { return Ok(()) };
+        let cut = take_cut(self.session, Some(&last.read)).await?;
+        self.extend(&mut chain, &cut).await?;
+        self.hold(chain.as_ref()).await;
+        Ok(())
+    }
+
+    /// Takes the cut of a backup. It extends the chain, or else begins a new one.
+    pub(crate) async fn cut_for_backup(&self) -> Result<Cut, Failure> {
+        let mut chain = self.chain.lock().await;
+        let cut = take_cut(self.session, None).await?;
+        self.extend(&mut chain, &cut).await?;
+        let chain = chain.get_or_insert_with(|| Chain { last: cut.clone(), offered: Vec::new(), backup: None });
+        chain.offered.push(BackupId::at(cut.time));
+        self.hold(Some(chain)).await;
+        Ok(cut)
+    }
+
+    /// Stores the point of a cut, or ends the chain if it cannot be continued.
+    async fn extend(&self, chain: &mut Option<Chain>, cut: &Cut) -> Result<(), Failure> {
+        let Some(Chain { last, backup, .. }) = chain else { return Ok(()) };
+        match point::store(self.session, self.archive, backup.as_ref(), (last, cut.clone())).await {
+            Ok(stored) => *last = stored,
+            Err(PointError::Failed(failure)) => return Err(failure),
+            Err(PointError::Broken(why)) => {
+                self.session.notice(format!("{why}: restore points go on with a new backup"));
+                *chain = None;
+                self.is_broken.notify_one();
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the nodes to keep the entries after a chain, or with `None` to keep nothing.
+    async fn hold(&self, chain: Option<&Chain>) {
+        {
+            let (request, nodes) = &mut *self.holds.lock();
+            request.holds.clear();
+            if let Some(Chain { last, backup, .. }) = chain {
+                let hold = |(shard, end): (&u32, &v1::LogId)| v1::LogHold {
+                    shard: last.shard_ref(*shard),
+                    from_index: end.index + 1,
+                };
+                request.holds = last.ends.iter().map(hold).collect();
+                request.last_point = backup.as_ref().map(|_| last.time.nanos()).or(request.last_point);
+                *nodes = last.sources.values().flatten().copied().collect();
+            }
+        }
+        self.send_holds().await;
+    }
+
+    async fn renew_holds(&self) -> Infallible {
+        loop {
+            self.session.env.clock.sleep(RENEW_EVERY).await;
+            self.send_holds().await;
+        }
+    }
+
+    /// Ignores failures: another replica has the entries too, and a hold that stays expires.
+    async fn send_holds(&self) {
+        let (request, nodes) = self.holds.lock().clone();
+        join_all(nodes.into_iter().map(|node| {
+            let request = v1::HoldLogsRequest { node: node.0, ..request.clone() };
+            self.session.within(CLEAN_UP_MAX, self.session.call_for(Duration::ZERO, Router::hold_logs, request))
+        }))
+        .await;
+    }
+}
+
+/// True if the follower should end. Once it has worked, it waits for a full disk or a wrong clock to be corrected.
+fn is_final(failure: &Failure, has_succeeded: bool) -> bool {
+    let is_temporary = may_pass(failure) || matches!(failure.code, Code::ArchiveBusy | Code::Restoring);
+    failure.kind() == Kind::NotAllowed || !has_succeeded && !is_temporary
+}
