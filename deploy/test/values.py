@@ -158,7 +158,6 @@ class Chart(unittest.TestCase):
             "backup.secret=s3,backup.claim=backups",
             "backup.caSecret=ca",
             "backup.every=5s",
-            "backup.every=500ms,backup.claim=backups",
             "cold.url=s3://cold",
             "cold.cache=1Ti",
             "backup.serviceAccount=backups,backup.claim=backups",

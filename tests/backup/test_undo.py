@@ -13,7 +13,8 @@ import pytest
 from harness.backups import START, BackupCase
 from harness.processes import wait_until
 
-HOURLY = "CREATE CONTINUOUS QUERY hourly ON plant BEGIN SELECT count(*) INTO plant.archive.counts FROM weather GROUP BY time(1h) END"
+HOURLY = """CREATE CONTINUOUS QUERY hourly ON plant
+    BEGIN SELECT count(*) INTO plant.archive.counts FROM weather GROUP BY time(1h) END"""
 
 
 def instant(text):
@@ -85,7 +86,8 @@ class Undo(BackupCase):
             mistake = time.time()
             cluster.execute(f"DELETE WHERE time > {START - 1}s")
             self.wait_for_point(cluster)
-            point = [one for one in cluster.listed(f"backup list {self.store} --points") if instant(one["time"]) < mistake][-1]
+            points = cluster.listed(f"backup list {self.store} --points")
+            point = [one for one in points if instant(one["time"]) < mistake][-1]
             cluster.expect(f"backup restore {self.store} --at {rfc3339(mistake)} --db plant --as before", point["id"])
             restored = self.numbers(cluster, "before")
             swap_began = time.time()
@@ -138,7 +140,7 @@ class Undo(BackupCase):
         cluster.execute("DROP DATABASE plant")
         self.assertEqual(cluster.databases(), [])
         cluster.expect("db create plant")
-        cluster.write("plant", f"weather temperature=\"another type\" {START}")
+        cluster.write("plant", f'weather temperature="another type" {START}')
         cluster.crash_and_restart()
         self.assertEqual([one["name"] for one in cluster.listed("db list --dropped")], ["plant"])
         cluster.expect("db undrop plant", "--as", code=4)
@@ -167,7 +169,8 @@ class Undo(BackupCase):
         rules = {"groups": [{"name": "g", "rules": [{"record": "r", "expr": "absent_metric"}]}]}
         (cluster.folder / "rules.yml").write_text(json.dumps(rules))
         cluster.expect("rules load rules.yml --db plant")
-        script = 'option task = {name: "plant", every: 1h}\nfrom(bucket: "plant") |> range(start: -1h) |> to(bucket: "plant/archive")'
+        script = 'option task = {name: "plant", every: 1h}\n'
+        script += 'from(bucket: "plant") |> range(start: -1h) |> to(bucket: "plant/archive")'
         created = cluster.request("root", "POST", "/api/v2/tasks", json.dumps({"org": "o", "flux": script}))
         self.assertEqual(created.status, 201, created.text)
         cluster.create_token("old", "--read", "plant")
@@ -179,7 +182,9 @@ class Undo(BackupCase):
         cluster.expect("db rename plant works", '"old"', '"new"')
         self.assert_answers(cluster, answers, "works")
         self.assertEqual(cluster.request("root", "POST", "/write?db=plant", "m v=1").status, 404)
-        self.assertEqual([cluster.influxql(token, "SHOW MEASUREMENTS", "works").status for token in ["old", "new"]], [403, 200])
+        self.assertEqual(
+            [cluster.influxql(token, "SHOW MEASUREMENTS", "works").status for token in ["old", "new"]], [403, 200]
+        )
         self.assertNotIn("plant", json.dumps(cluster.execute("SHOW CONTINUOUS QUERIES", "works")))
         self.assertIn('"works"', cluster.expect("rules list --json"))
         [task] = json.loads(cluster.request("root", "GET", "/api/v2/tasks").text)["tasks"]
@@ -189,8 +194,16 @@ class Undo(BackupCase):
         cluster = self.cluster(secure=True)
         cluster.fill()
         cluster.create_token("job", "--monitor")
-        commands = [("cluster", "status"), ("backup", "create", str(self.store)), ("query", "--db", "plant", "--influxql", "SHOW MEASUREMENTS")]
-        for change, codes in [("--expires 1d", [0, 5, 5]), ("--backup", [0, 0, 5]), ("--backup=false --monitor=false --read plant", [5, 5, 0])]:
+        commands = [
+            ("cluster", "status"),
+            ("backup", "create", str(self.store)),
+            ("query", "--db", "plant", "--influxql", "SHOW MEASUREMENTS"),
+        ]
+        for change, codes in [
+            ("--expires 1d", [0, 5, 5]),
+            ("--backup", [0, 0, 5]),
+            ("--backup=false --monitor=false --read plant", [5, 5, 0]),
+        ]:
             cluster.expect(f"token alter job {change}")
             self.assertEqual([cluster.attempt_as("job", *command).returncode for command in commands], codes, change)
         cluster.expect("token alter job --read ''", "needs a role", code=3)

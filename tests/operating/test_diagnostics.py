@@ -96,7 +96,9 @@ class Diagnostics(BackupCase):
         cluster.influxql("root", "SELECT * FROM m, hidden..m", "a")
         wait_until(lambda: len(cluster.listed("query-log")) == 4, "both routers answer")
         seen = map(json.loads, cluster.attempt_as("reader", "query-log", "--json").stdout.splitlines())
-        self.assertEqual({(one["text"].split()[-1], one["client"]) for one in seen}, {("first", None), ("second", None)})
+        self.assertEqual(
+            {(one["text"].split()[-1], one["client"]) for one in seen}, {("first", None), ("second", None)}
+        )
 
     def test_an_override_reaches_its_processes_outlasts_a_restart_and_ends(self):
         cluster = self.cluster()
@@ -104,7 +106,9 @@ class Diagnostics(BackupCase):
         cluster.expect("config set log debug --on nodes --for 1h")
         cluster.expect("config set query_timeout 7m")
         cluster.crash_and_restart()
-        [router] = (text for name, text in self.bundle(cluster).items() if name.startswith("routers") and "process" in name)
+        [router] = (
+            text for name, text in self.bundle(cluster).items() if name.startswith("routers") and "process" in name
+        )
         self.assertEqual(json.loads(router)["overrides"], {"query_timeout": "7m"})
         wait_until(lambda: "DEBUG" in cluster.base.tail("n1", 1_000), "the node logs more")
         self.assertNotIn("DEBUG", cluster.base.tail("r1", 1_000))

@@ -42,6 +42,7 @@ SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), 
 SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}, "RuleStore": {"r1"}, "Prometheus": set()}
 SERVICES |= {"TaskStore": {"r1"}, "Tasks": set(), "ColdTier": {"r1"}}
 SERVICES |= {"ColdTier/UseMarker": set(), "Operations": {"r1"}, "Relay": {"r1"}, "Diagnostics": set()}
+SERVED_BY_ROUTERS = {"Data", "Admin", "Backups", "ColdTier", "Prometheus", "Tasks", "Operations", "Diagnostics"}
 # The methods that tokens with a role on the cluster may call at a router.
 BACKUP = "ReadCatalogue PinReplica KeepPins BeginCut ConfirmCut ReadLog HoldLogs ReadTail ReadFile RecordBackup"
 MONITOR = "ClusterStatus ListMoves PlanMoves ExplainShard ListPlacements"
@@ -158,7 +159,7 @@ class Roles(unittest.TestCase):
                     self.assertEqual(self.refusal(channel, method, message, token), "PERMISSION_DENIED", token)
                 for token in enough:
                     self.assertIsNone(self.refusal(channel, method, message, token), token)
-                if service in ("Data", "Admin", "Backups", "ColdTier", "Prometheus", "Tasks", "Operations", "Diagnostics"):
+                if service in SERVED_BY_ROUTERS:
                     # The router's answer to a method that its table lacks.
                     _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
                     self.assertNotEqual(text, "a router does not serve this method")

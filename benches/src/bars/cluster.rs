@@ -33,16 +33,16 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Size and settings of a cluster.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ClusterSetup {
+pub(super) struct ClusterSetup<'a> {
     pub(super) nodes: usize,
     pub(super) shards: u32,
-    pub(super) node_flags: &'static str,
-    pub(super) router_flags: &'static str,
+    pub(super) node_flags: &'a str,
+    pub(super) router_flags: &'a str,
     pub(super) database_flags: &'static str,
     pub(super) has_tls: bool,
 }
 
-impl ClusterSetup {
+impl ClusterSetup<'_> {
     pub(super) const REPLICATED: Self =
         Self { nodes: 3, shards: 8, node_flags: "", router_flags: "", database_flags: "", has_tls: false };
     pub(super) const SINGLE: Self = Self { nodes: 1, ..Self::REPLICATED };
@@ -98,7 +98,7 @@ impl ProcessCluster {
         env: &Env,
         program: &Path,
         parent: &Path,
-        setup: ClusterSetup,
+        setup: ClusterSetup<'_>,
     ) -> ClusterResult<Self> {
         let cluster = Self::form(env, program, parent, setup).await?;
         cluster.ask(&format!("db create {DATABASE} {}", setup.database_flags)).await?;
@@ -110,7 +110,7 @@ impl ProcessCluster {
         Self::form(env, program, parent, ClusterSetup { has_tls, ..ClusterSetup::REPLICATED }).await
     }
 
-    async fn form(env: &Env, program: &Path, parent: &Path, setup: ClusterSetup) -> ClusterResult<Self> {
+    async fn form(env: &Env, program: &Path, parent: &Path, setup: ClusterSetup<'_>) -> ClusterResult<Self> {
         let ClusterSetup { nodes, shards, node_flags, router_flags, has_tls, .. } = setup;
         let mut held = Vec::new();
         for _ in 0..3 * nodes + 2 {
@@ -225,6 +225,13 @@ impl ProcessCluster {
         output(&self.env, self.admin_command(line)).await
     }
 
+    /// Starts an admin's command, which runs until the result is dropped.
+    pub(super) fn start_command(&self, line: &str) -> io::Result<Process> {
+        let mut command = self.admin_command(line);
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        Process::start(command)
+    }
+
     /// Runs an admin's command whose last argument is a path. Its peak memory is read while it runs, because the
     /// figure that the kernel reports at the exit includes the memory of this process at the fork.
     pub(super) async fn measure(&self, line: &str, path: &Path) -> ClusterResult<CommandCost> {
@@ -305,11 +312,15 @@ impl ProcessCluster {
 
     /// Returns the number of compactions on all nodes so far.
     pub(super) async fn compactions(&self) -> ClusterResult<u64> {
-        let mut count = 0;
+        Ok(self.sum_of_nodes("meridian_node_compactions_total").await? as u64)
+    }
+
+    pub(super) async fn sum_of_nodes(&self, metric: &str) -> ClusterResult<f64> {
+        let mut sum = 0.0;
         for node in &self.node_http {
-            count += soak::value(&soak::metrics(&self.env, node).await?, "meridian_node_compactions_total") as u64;
+            sum += soak::value(&soak::metrics(&self.env, node).await?, metric);
         }
-        Ok(count)
+        Ok(sum)
     }
 
     pub(super) fn dir(&self) -> &Path {

@@ -43,6 +43,10 @@ pub(crate) enum Measure {
     Security,
     /// Backups and restores, against writes and against smaller ones.
     Backup,
+    /// Restore points, against writes without them and against the log.
+    Follow,
+    /// Sampled traces, against none.
+    Traces,
     /// Rows in a cold store, against the same rows on local disks.
     Cold,
     /// Imports and exports, against line protocol, InfluxDB and smaller ones.

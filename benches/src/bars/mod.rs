@@ -17,6 +17,7 @@ mod deletes; // a count after many deletes
 mod disk; // the disk alone
 mod feed; // readers of the change feed
 mod files; // imports and exports
+mod follow; // restore points
 mod idle; // a cluster without work
 mod isolation; // writes beside heavy queries
 mod latency; // writes at half load against the disk
@@ -34,6 +35,7 @@ mod sql; // SQL against InfluxQL and DuckDB
 mod table; // figures, and their text
 mod tables; // many measurements against one
 mod targets; // the bars
+mod traces; // the cost of sampled spans
 mod writes; // measurements of Meridian alone
 
 use std::path::{Path, PathBuf};
@@ -268,6 +270,8 @@ async fn run(
         Measure::Engine => engine_alone(parent, effort)?,
         Measure::Idle => idle::idle(env, program, parent, effort).await?,
         Measure::Files => files::files(env, program, parent, effort).await?,
+        Measure::Follow => follow::follow(env, program, parent, effort).await?,
+        Measure::Traces => traces::traces(env, program, parent, effort).await?,
         Measure::Churn => churn::churn(env, program, parent, effort).await?,
         Measure::Cores => cores::cores(env, program, parent, effort).await?,
         Measure::Isolation => isolation::isolation(env, program, parent, effort).await?,

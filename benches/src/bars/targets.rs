@@ -3,13 +3,14 @@
 mod families;
 
 use self::families::{
-    BASELINE, COLD, CONNECT, EXPIRED, FEED, FEED_EXCESS, FILES, KEPT, REAL_METRICS, SENSOR_FILES, SHARE, SQL,
+    BASELINE, COLD, CONNECT, EXPIRED, FEED, FEED_EXCESS, FILES, FOLLOW, KEPT, REAL_METRICS, SENSOR_FILES, SHARE, SQL,
+    TRACES,
 };
 use super::measure::Measure;
 use super::table::{Bar, Rule};
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 96] = [
+pub(crate) const BARS: [Bar; 99] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -316,6 +317,9 @@ pub(crate) const BARS: [Bar; 96] = [
         measure: Measure::Backup,
         command: "bars --only backup",
     },
+    FOLLOW,
+    Bar { key: "follow_upload_ratio", name: "the same: uploaded bytes by the log's", bar: 1.2, aim: 1.0, ..FOLLOW },
+    TRACES,
     FILES,
     Bar { key: "files_memory_ratio", name: "ten times the rows: a command's memory", bar: 1.2, ..FILES },
     Bar {

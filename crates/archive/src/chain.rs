@@ -1,5 +1,5 @@
-//! Finds the state that an archive has for a time: a backup, and the chain of restore points behind it. The name of each
-//! point has the id of the one before it, so listings alone show the chains. A chain counts only if it begins at a
+//! Finds the state that an archive has for a time: a backup, and the chain of restore points behind it. The name of
+//! each point has the id of the one before it, so listings alone show the chains. A chain counts only if it begins at a
 //! backup: a follower writes points while their backup is still being copied, and that may never end.
 
 use std::collections::{BTreeMap, BTreeSet};

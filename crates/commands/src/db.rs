@@ -109,7 +109,7 @@ struct Alter {
     #[arg(long, value_name = "SPAN", value_parser = crate::cold::parse_age)]
     #[arg(conflicts_with_all = ["policy_name", "detach"])]
     cold_after: Option<Duration>,
-    /// Time after a drop for which `meridian db undrop` brings it or one of its policies back; 0 frees the space at once
+    /// Time for which `meridian db undrop` brings it or a policy back after a drop; 0 frees the space at once
     #[arg(long, value_name = "SPAN", value_parser = parse_duration, conflicts_with_all = ["policy_name", "detach"])]
     drop_grace: Option<Duration>,
     /// Turn an integer field into a float field, with all that is stored in it; there is no way back

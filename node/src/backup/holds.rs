@@ -1,6 +1,6 @@
-//! Keeps the newest entries of the logs for `meridian backup follow`, and reads them. A hold is only a wish: it expires,
-//! and gives way when the log is far over its budget or the disk is short of space. The follower then finds a gap, and
-//! begins a new backup.
+//! Keeps the newest entries of the logs for `meridian backup follow`, and reads them. A hold expires, and gives way
+//! when the log is far over its budget or the disk is short of space. The follower then finds a gap, and begins a
+//! new backup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -94,6 +94,24 @@ pub(super) const COLD: Bar = Bar {
     measure: Measure::Cold,
     command: "bars --only cold",
 };
+pub(super) const FOLLOW: Bar = Bar {
+    key: "follow_p99_ratio",
+    name: "write p99 at half load with a follower by none",
+    rule: Rule::AtMost,
+    bar: 1.3,
+    aim: 1.1,
+    measure: Measure::Follow,
+    command: "bars --only follow",
+};
+pub(super) const TRACES: Bar = Bar {
+    key: "traces_cpu_ratio",
+    name: "1 % of small writes traced: CPU by none",
+    rule: Rule::AtMost,
+    bar: 1.03,
+    aim: 1.01,
+    measure: Measure::Traces,
+    command: "bars --only traces",
+};
 pub(super) const BASELINE: Bar = Bar {
     key: "baseline_frames_cpu_ratio",
     name: "frames: CPU by an earlier binary's",

@@ -97,9 +97,8 @@ fn a_header_is_read_as_it_was_written() {
     let header = |format| {
         let hash = "0123456789abcdef0123456789abcdef";
         let id = BackupId::at(Timestamp::default().saturating_add(SECOND));
-        format!(
-            r#"{{"format":{format},"id":"{id}","time_nanos":1000000000,"pieces":[[0,0,0,5,"{hash}"],[7,1,9,3,"{hash}"]]}}"#
-        )
+        let pieces = format!(r#"[[0,0,0,5,"{hash}"],[7,1,9,3,"{hash}"]]"#);
+        format!(r#"{{"format":{format},"id":"{id}","time_nanos":1000000000,"pieces":{pieces}}}"#)
     };
     let point = fuzz_point(header(1).as_bytes()).unwrap();
     assert!(point.pieces.iter().map(|piece| (piece.shard, piece.file.bytes)).eq([(None, 5), (Some(ShardId(7)), 3)]));

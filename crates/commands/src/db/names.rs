@@ -171,8 +171,8 @@ async fn purge(all: Vec<v1::DroppedDatabase>, server: &Server) -> Result<(), Cli
 
 pub(super) async fn undrop(args: UndropArgs, server: &Server) -> Result<(), CliError> {
     let mut all = named(dropped(server).await?, &args.name, args.id);
-    let help = "a database is kept only during its --drop-grace; `meridian db list --dropped` shows those that are, and \
-                `meridian backup restore --db` brings back others";
+    let help = "a database is kept only during its --drop-grace; `meridian db list --dropped` shows those that are, \
+                and `meridian backup restore --db` brings back others";
     let chosen = all.pop().ok_or_else(|| CliError::with_help(no_dropped(&args.name, args.id), help))?;
     let name = args.new_name.unwrap_or_else(|| chosen.name.clone());
     let request = v1::UndropDatabaseRequest {
@@ -247,8 +247,9 @@ pub(super) async fn list_dropped(as_json: bool, server: &Server) -> Result<(), C
             let [dropped, until] =
                 [one.dropped, one.until].map(|nanos| Timestamp::default().saturating_add(nanos).to_string());
             let id = DatabaseId(one.id).to_string();
+            let (name, policies) = (&one.name, &one.policies);
             output::json_line(
-                &json!({ "name": one.name, "id": id, "policies": one.policies, "dropped": dropped, "kept_until": until }),
+                &json!({ "name": name, "id": id, "policies": policies, "dropped": dropped, "kept_until": until }),
             )
         };
         return output::print(all.iter().map(line).collect::<String>());

@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn a_name_has_one_number_wherever_it_stands() {
         let mut redactor = Redactor::new(Some(vec!["db-1.example.org".into(), "hr".into(), "default".into()]));
-        let mut status = json!({ "verdict": "zone cellar is down", "nodes": [{ "zone": "cellar", "address": "db-1.example.org:7172" }] });
+        let node = json!({ "zone": "cellar", "address": "db-1.example.org:7172" });
+        let mut status = json!({ "verdict": "zone cellar is down", "nodes": [node] });
         redactor.record(&mut status);
         assert_eq!(
             status,
