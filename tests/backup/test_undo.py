@@ -14,7 +14,7 @@ from harness.backups import START, BackupCase
 from harness.processes import wait_until
 
 HOURLY = """CREATE CONTINUOUS QUERY hourly ON plant
-    BEGIN SELECT count(*) INTO plant.archive.counts FROM weather GROUP BY time(1h) END"""
+    BEGIN SELECT count(*) INTO plant.archive.counts FROM absent GROUP BY time(1h) END"""
 
 
 def instant(text):

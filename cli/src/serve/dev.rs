@@ -67,8 +67,6 @@ pub(crate) struct Args {
     #[command(flatten)]
     cold: ColdArgs,
     #[command(flatten)]
-    telemetry: super::telemetry::TelemetryArgs,
-    #[command(flatten)]
     pub(crate) machine: MachineShare,
     /// Run each node and the router as a process of its own, as `meridian node` and `meridian router` do
     #[arg(long)]
@@ -123,6 +121,8 @@ struct RouterSettings {
     /// Sites whose pages may send changes without an Authorization header; * is all
     #[arg(long, value_delimiter = ',', value_name = "ORIGIN,…", value_parser = meridian_router::parse_origin)]
     allowed_origins: Vec<String>,
+    #[command(flatten)]
+    telemetry: super::telemetry::TelemetryArgs,
 }
 
 // The part of the machine that the cluster may use. A doc comment would replace the help of the command.
@@ -197,12 +197,12 @@ pub(crate) async fn run(
     meridian_env::real::make_files_private_unless_shared(&args.data);
     let (_lock, record) = record::open(&env, &args.data, args.layout.regions.clone(), args.layout.shards).await?;
     if args.processes {
-        let of_nodes = args.cold.arguments().into_iter().chain(args.telemetry.node_arguments()).collect();
+        let of_nodes = args.cold.arguments().into_iter().chain(args.router.telemetry.node_arguments()).collect();
         let children =
-            Children::new(&env, log, args.audit_log.as_deref(), (of_nodes, args.telemetry.router_arguments()))?;
+            Children::new(&env, log, args.audit_log.as_deref(), (of_nodes, args.router.telemetry.router_arguments()))?;
         live(&env, (&args, changes), record, children).await
     } else {
-        let (env, spans) = args.telemetry.settings().apply(env, running_log, "meridian").await?;
+        let (env, spans) = args.router.telemetry.settings().apply(env, running_log, "meridian").await?;
         let ended = live(&env, (&args, changes), record, LocalCluster::new(&env, args.cold.open(&env).await?)).await;
         spans.finish().await;
         ended
@@ -264,8 +264,8 @@ async fn up(
         prometheus_database: args.router.prometheus_database.clone(),
         ignores_tenant_headers: args.router.ignore_tenant_headers,
         query_timeout: args.router.query_timeout,
-        slow_query_threshold: args.telemetry.slow_query_threshold,
-        trace_ratio: args.telemetry.trace_ratio,
+        slow_query_threshold: args.router.telemetry.slow_query_threshold,
+        trace_ratio: args.router.telemetry.trace_ratio,
         ..sizing::router_defaults(memory_share(args, record))
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;

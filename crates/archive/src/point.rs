@@ -24,7 +24,7 @@ const BUFFER_BYTES_MAX: usize = 32 << 20;
 /// A piece is one answer of a node, or the changes of a catalogue.
 const PIECE_BYTES_MAX: u64 = meridian_types::limits::BACKUP_MESSAGE_BYTES_MAX as u64;
 
-/// What has changed since the backup or the restore point before it.
+/// The changes since the backup or the restore point before it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestorePoint {
     /// Name in the archive.

@@ -16,7 +16,7 @@ const DELETES_MAX: usize = 8;
 
 /// The backups that a prune keeps: those that either field keeps, and the newest of each cluster. A backup from
 /// survivors never takes the place of a complete one. One that is dated in the future stays, and counts for nothing.
-/// The backup on which a running follower builds stays as well.
+/// A backup also stays while a running follower builds on it, or a restore point that `within` covers.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct KeepRule {
     /// Keeps backups up to this age, counted back from the moment at which the last one was stored.
@@ -139,7 +139,10 @@ impl Archive {
                 continue;
             }
             let is_followed = followed.iter().any(|(_, backup)| *backup == index.id);
-            let is_recent = horizon.is_some_and(|at| index.time >= at);
+            let is_recent = match horizon {
+                Some(at) => index.time >= at || self.has_points_for(at, &index.id, kept.oldest.as_ref()).await?,
+                None => false,
+            };
             if kept.successors(&index) < keep.last.unwrap_or(0).max(1) || is_recent || is_followed {
                 kept.add(index);
                 plan.report.kept += 1;
@@ -171,6 +174,18 @@ impl Archive {
             }
         }
         Ok(plan)
+    }
+
+    /// True if a restore to a time after `horizon` needs the points of a backup, because the `next` one is later.
+    async fn has_points_for(
+        &self,
+        horizon: Timestamp,
+        backup: &BackupId,
+        next: Option<&BackupId>,
+    ) -> Result<bool, Failure> {
+        let Some(end) = next.map(BackupId::time).filter(|end| *end > horizon) else { return Ok(false) };
+        let points = self.newest_points(backup.time(), end.saturating_add(-1)).await?;
+        Ok(points.iter().any(|(_, beginning)| beginning == backup))
     }
 
     /// Adds the restore points up to the oldest backup that stays to the garbage.

@@ -46,7 +46,7 @@ pub(crate) struct Follower<'a> {
     /// Locked from the start of a cut until its point is stored.
     chain: Mutex<Option<Chain>>,
     is_broken: Notify,
-    /// What the nodes are asked to keep, and those that have been asked.
+    /// The entries that nodes are asked to keep, and the nodes that have been asked.
     holds: parking_lot::Mutex<(v1::HoldLogsRequest, BTreeSet<NodeId>)>,
 }
 

@@ -99,7 +99,7 @@ struct FollowArgs {
     /// Time between two backups; a restore replays the logs of up to this time
     #[arg(long, default_value = "1h", value_name = "SPAN", value_parser = interval)]
     backup_every: std::time::Duration,
-    /// After each backup, prune those that are older than this, with their restore points [default: none]
+    /// Time that restores can go back: after each backup, prune what that does not need [default: keep all]
     #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
     keep: Option<Duration>,
 }

@@ -1,7 +1,7 @@
 //! `meridian config`: overrides settings of the running nodes and routers. The catalogue stores the overrides.
 
 use meridian_proto::{overrides_from_wire, v1};
-use meridian_types::{Duration, SettingKey, SettingOverride, SettingScope};
+use meridian_types::{Code, Duration, SettingKey, SettingOverride, SettingScope};
 use serde_json::json;
 
 use crate::failure::CliError;
@@ -26,8 +26,8 @@ enum Command {
 /// Override a setting in all processes that have it
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The override goes before flags, variables and files. It outlasts restarts, and holds for new processes
-too, until it ends or is reset.
+The override goes before flags, variables and files. It outlasts restarts, and holds for new
+processes too, until it ends or is reset.
 
 Examples:
   meridian config set log debug --for 10m
@@ -74,10 +74,13 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     match args.command {
         Command::Set(args) => set(args, server).await,
         Command::Reset(ResetArgs { key, on }) => {
+            let is_meant = |one: &SettingOverride| one.key == key && on.is_none_or(|scope| scope == one.scope);
+            let had_override = overrides(server).await?.iter().any(is_meant);
             let scope = on.map(|scope| scope.to_string()).unwrap_or_default();
             let request = v1::ChangeSettingRequest { key: key.name().into(), scope, value: None, lifetime: 0 };
-            server.operate(Operations::change_setting, request).await?;
-            output::say(&format!("{} is reset", key.name()));
+            change(request, server).await?;
+            let outcome = if had_override { "is reset" } else { "has no such override: see `meridian config list`" };
+            output::say(&format!("{} {outcome}", key.name()));
             Ok(())
         }
         Command::List(ListArgs { json: true }) => output::print(json_lines(&overrides(server).await?)),
@@ -99,7 +102,7 @@ async fn set(args: SetArgs, server: &Server) -> Result<(), CliError> {
     key.parse(&value).map_err(|why| CliError::usage(format!("invalid value {value:?} of {name}"), why))?;
     let (scope, nanos) = (on.to_string(), lifetime.map_or(0, Duration::nanos));
     let request = v1::ChangeSettingRequest { key: name.into(), scope, value: Some(value.clone()), lifetime: nanos };
-    server.operate(Operations::change_setting, request).await?;
+    change(request, server).await?;
     let processes = match (on, key.applies_to(SettingScope::Routers), key.applies_to(SettingScope::Nodes)) {
         (SettingScope::Node(node), ..) => node.to_string(),
         (SettingScope::All, true, true) => "all nodes and routers".to_owned(),
@@ -117,6 +120,15 @@ async fn set(args: SetArgs, server: &Server) -> Result<(), CliError> {
         ));
     }
     Ok(())
+}
+
+async fn change(request: v1::ChangeSettingRequest, server: &Server) -> Result<(), CliError> {
+    server.operate(Operations::change_setting, request).await.map(drop).map_err(|error| match error {
+        CliError::Failed { failure, .. } if failure.code == Code::Unknown => {
+            CliError::with_help(failure, "run the command again; it needs a quorum: see `meridian cluster status`")
+        }
+        other => other,
+    })
 }
 
 pub(crate) async fn overrides(server: &Server) -> Result<Vec<SettingOverride>, CliError> {

@@ -66,7 +66,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     let v1::QueryLogReply { queries, unanswered } = reply.into_inner();
     unanswered.iter().for_each(|sentence| output::say(&format!("warning: {sentence}")));
     if queries.is_empty() {
-        output::say("no such query is logged: `meridian config set slow_query_threshold 100ms` logs faster ones too");
+        output::say("no such query is logged; routers log those that fail or take at least their slow_query_threshold");
     }
     if args.json {
         return output::print(

@@ -179,8 +179,10 @@ async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
     let databases = [&read, &write, &delete].into_iter().flatten().flat_map(|list| list.names.clone()).collect();
     let lifetime = expires.map(Duration::nanos);
     let request = v1::AlterTokenRequest { name: name.clone(), admin, read, write, delete, backup, monitor, lifetime };
+    let is_about_roles =
+        |failure: &Failure| failure.code == Code::BadRequest && !failure.message.contains("last valid");
     server.operate(Operations::alter_token, request).await.map_err(|error| match error {
-        CliError::Failed { failure, .. } if failure.code == Code::BadRequest => CliError::with_help(
+        CliError::Failed { failure, .. } if is_about_roles(&failure) => CliError::with_help(
             failure,
             "a token needs a role, and an admin token takes others only with --admin=false: see `meridian token list`",
         ),

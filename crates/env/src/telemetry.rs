@@ -1,4 +1,4 @@
-//! What a process tells about itself: its log, its settings, and the spans of the requests that are traced. `main`
+//! Lets a process tell about itself: its log, its settings, and the spans of the requests that are traced. `main`
 //! decides where each of them goes.
 //!
 //! A span of a trace is a span of `tracing` with the target [`SPAN_TARGET`]. It exists only for a sampled request, and

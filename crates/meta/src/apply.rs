@@ -48,9 +48,8 @@ impl Catalogue {
             Command::Join { nonce, region, addr_data, addr_raft, addr_http } => {
                 let (addr_data, addr_raft, addr_http) = (addr_data.clone(), addr_raft.clone(), addr_http.clone());
                 // Only the id is missing in the command: it is assigned here.
-                let id = NodeId(self.counters.next_node);
-                let node = NodeSpec { id, region: region.clone(), addr_data, addr_raft, addr_http, nonce: *nonce };
-                self.join(node).map(Reply::Joined)
+                let (id, region, nonce) = (NodeId(self.counters.next_node), region.clone(), *nonce);
+                self.join(NodeSpec { id, region, addr_data, addr_raft, addr_http, nonce }).map(Reply::Joined)
             }
             Command::RegisterNode(node) => self.register_node(node),
             Command::RaiseVersion { to, nodes } => self.raise_version(*to, nodes.iter().copied().collect()),
@@ -60,12 +59,10 @@ impl Catalogue {
             _ if !self.is_formed() => Err(self.not_formed(formation)),
             Command::Init { .. } => unreachable!("answered by `try_apply`"),
             Command::CreateDatabase { name, shard_by, retention, future, if_absent } => {
-                let settings = (shard_by.as_deref(), *retention, *future);
-                self.create_database(PLACEMENT_DEFAULT, name, settings, *if_absent)
+                self.create_database(PLACEMENT_DEFAULT, name, (shard_by.as_deref(), *retention, *future), *if_absent)
             }
             Command::CreatePlacedDatabase { placement, name, shard_by, retention, future, if_absent } => {
-                let settings = (shard_by.as_deref(), *retention, *future);
-                self.create_database(placement, name, settings, *if_absent)
+                self.create_database(placement, name, (shard_by.as_deref(), *retention, *future), *if_absent)
             }
             Command::AlterDatabase { name, retention, future, now, floats } => {
                 self.alter_database(name, (*retention, *future), *now, floats)

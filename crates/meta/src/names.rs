@@ -171,6 +171,7 @@ impl Catalogue {
         }
         let database = self.detach(from);
         let ids = self.attach(to, database);
+        self.rename_retained_policies(&[(from, to)]);
         self.rename_continuous(from, to, &references.statements)?;
         let rules = self.take_rule_files(from);
         self.put_rule_files(to, rules)?;
@@ -188,6 +189,7 @@ impl Catalogue {
         }
         let (first, second) = (self.detach(one), self.detach(other));
         let ids = [self.attach(other, first), self.attach(one, second)].concat();
+        self.rename_retained_policies(&[(one, other), (other, one)]);
         self.fence_renamed(&ids);
         Ok(ids)
     }

@@ -114,14 +114,37 @@ fn rewritten(
             scripts.push(v1::RewrittenText { id: id.0, text });
         }
     }
+    // A query may name a database that was dropped, and then works on any that gets the name.
+    let names_target = |query: &&ContinuousDefinition| {
+        ContinuousQuery::parse(&query.statement).is_ok_and(|query| query.renamed(&asked.to, &asked.from).is_some())
+    };
+    let of_target = map.continuous_queries().values().filter(names_target).map(ToString::to_string).collect();
     let notices = [
         ("continuous queries that follow the new name", query_names),
+        ("continuous queries that use the new name already, and so work on this database", of_target),
         ("tasks that follow the new name", task_names),
         ("warning: these tasks compute the name of a bucket, and may need a change by hand", doubtful),
     ];
     let notices = notices.into_iter().filter(|(_, names)| !names.is_empty());
-    let notices = notices.map(|(subject, names)| format!("{subject}: {}", list(names, "and"))).collect();
+    let notices = notices.map(|(subject, names)| format!("{subject}: {}", list(names, "and")));
+    let notices = notices.chain(asked.swap.then(|| lost_policies(map, [&asked.from, &asked.to])).into_iter().flatten());
+    let notices = notices.collect();
     (v1::RenameDatabaseRequest { statements, scripts, version: map.version, ..asked }, notices)
+}
+
+/// Warns of the retention policies that a name has before a swap, and not after it.
+fn lost_policies(map: &Map, [one, other]: [&str; 2]) -> Vec<String> {
+    let policies = |name| map.policies().0.get(name).into_iter().flat_map(|known| &known.all).map(|own| &own.name);
+    let mut warnings = Vec::new();
+    for (name, successor) in [(one, other), (other, one)] {
+        for lost in policies(name).filter(|policy| !policies(successor).any(|kept| kept == *policy)) {
+            warnings.push(format!(
+                "warning: {name:?} has no retention policy {lost:?} after the swap: clients, continuous queries and \
+                 tasks that use it will fail"
+            ));
+        }
+    }
+    warnings
 }
 
 /// Returns the new statements of those queries that name the database, and their names.

@@ -55,7 +55,7 @@ struct KeptQuery {
     guarded_by: Option<BTreeSet<String>>,
 }
 
-/// What a running query has used. Its driver adds to it.
+/// The resources that a running query has used. Its driver adds to them.
 #[derive(Default, Debug)]
 pub(super) struct QueryUsage {
     pub(super) rows_read: AtomicU64,
@@ -166,11 +166,14 @@ impl Drop for ObservedQuery<'_> {
         let guarded_by = &databases | &named_databases(&map, &summary.text);
         let duration = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let token = context.caller.token.and_then(|hash| map.authentication().tokens.get(&hash));
+        let text = without_secrets(&summary.text);
+        // An error of syntax may quote a secret without the words that mark it.
+        let error = failure.as_ref().filter(|_| text == *summary.text).map(|failure| &*failure.message);
         let query = v1::LoggedQuery {
             time: log.env.clock.wall().nanos().saturating_sub_unsigned(duration),
             duration,
             language: summary.endpoint.to_owned(),
-            text: without_secrets(&summary.text),
+            text,
             databases: databases.into_iter().collect(),
             token: token.map(|token| token.name.clone()).unwrap_or_default(),
             client: context.principal.to_string(),
@@ -183,7 +186,7 @@ impl Drop for ObservedQuery<'_> {
                 (None, Some(_)) => "ok".to_owned(),
                 (None, None) => "cancelled".to_owned(),
             },
-            error: failure.map(|failure| without_secrets(clip(&failure.message, ERROR_BYTES_MAX))).unwrap_or_default(),
+            error: error.map(|message| without_secrets(clip(message, ERROR_BYTES_MAX))).unwrap_or_default(),
             trace: context.trace.as_ref().map(ToString::to_string).unwrap_or_default(),
         };
         log.add(KeptQuery { query, guarded_by: (guarded_by.len() <= DATABASES_MAX).then_some(guarded_by) }, is_slow);

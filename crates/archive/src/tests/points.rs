@@ -112,6 +112,8 @@ async fn a_prune_removes_points_only_with_their_backup() {
     let both = KeepRule { within: None, last: Some(2) };
     assert_eq!(archive.prune(both, false).await.unwrap().files, 0);
     assert_eq!(listed(&archive).await, [&old[1..], &new[1..]].concat());
+    let window = KeepRule { within: meridian_types::Duration::from_nanos(2_500 * SECOND), last: None };
+    assert_eq!(archive.prune(window, false).await.unwrap().files, 0);
     let report = archive.prune(NEWEST, false).await.unwrap();
     assert_eq!((report.removed.as_slice(), report.files), (&old[..1], 4));
     assert_eq!(listed(&archive).await, new[1..]);

@@ -149,7 +149,7 @@ async fn choose(
 }
 
 fn describe(state: &SavedState, at: Option<Timestamp>) -> String {
-    let (id, time, cluster) = (state.id(), state.time(), &state.backup.cluster);
+    let (id, time, cluster) = (state.id(), state.id().time(), &state.backup.cluster);
     let milliseconds = |at: Timestamp| at.nanos().saturating_sub(time.nanos()).max(0) / 1_000_000 * 1_000_000;
     let lead = at.and_then(|at| Some(format!(", {} before {at}", Duration::from_nanos(milliseconds(at))?)));
     match (state.points.is_empty(), lead) {

@@ -16,8 +16,8 @@ const SEE_DROPPED: &str = "see `meridian db list --dropped`";
 /// Drop a database and all that is in it
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-With a grace period (`meridian db alter --drop-grace`), the rows stay on disk, and `meridian db undrop`
-brings them back. The name is free at once.
+With a grace period (`meridian db alter --drop-grace`), the rows stay on disk, and
+`meridian db undrop` brings them back. The name is free at once.
 
 Examples:
   meridian db drop metrics --yes
@@ -188,6 +188,9 @@ pub(super) async fn undrop(args: UndropArgs, server: &Server) -> Result<(), CliE
         "database {name:?} is back ({id}), as it was when it was dropped at {}",
         time(chosen.dropped)
     ));
+    if name != chosen.name {
+        output::say(&format!("note: tasks, tokens and the queries of other databases still name {:?}", chosen.name));
+    }
     if !all.is_empty() {
         output::say(&format!(
             "{} of this name still kept: {SEE_DROPPED}",

@@ -11,7 +11,8 @@ const HIDDEN: &str = "[hidden]";
 /// Names that Meridian or the system has chosen.
 const BUILT_IN_NAMES: [&str; 7] = ["default", "autogen", "admin", "catalogue", "localhost", "127.0.0.1", "0.0.0.0"];
 /// Keys of records, and fields of log lines, whose values are names.
-const NAME_KEYS: [&str; 8] = ["name", "database", "placement", "region", "zone", "provider", "store", "shard_by"];
+const NAME_KEYS: [&str; 9] =
+    ["name", "database", "placement", "region", "zone", "provider", "store", "stores", "shard_by"];
 /// Fields of log lines whose values are ids or words of Meridian.
 const PLAIN_FIELDS: [&str; 12] = [
     "node",
@@ -109,7 +110,9 @@ impl Redactor {
         if let Some(whole) = word(text) {
             return whole;
         }
-        let (text, mut shown) = (without_quotes(text), String::new());
+        // A name of one letter tells nothing, and may be an article.
+        let word = |text: &str| word(text).filter(|_| text.len() > 1);
+        let (text, mut shown) = (without_locations(&without_quotes(text)), String::new());
         for piece in text.split_inclusive(|c: char| !c.is_alphanumeric() && !"_-.".contains(c)) {
             let core = piece.trim_end_matches(|c: char| !c.is_alphanumeric() && c != '_');
             // A policy is stored as `database.policy`.
@@ -141,6 +144,12 @@ impl Redactor {
             _ => {}
         }
     }
+}
+
+/// Hides paths and URLs.
+fn without_locations(text: &str) -> String {
+    let is_location = |word: &str| word.contains("://") || word.trim_start_matches('(').starts_with('/');
+    Vec::from_iter(text.split(' ').map(|word| if is_location(word) { HIDDEN } else { word })).join(" ")
 }
 
 fn is_address(word: &str) -> bool {
@@ -189,6 +198,8 @@ mod tests {
         let record = redactor.log_line(line("hr.week at 10.1.2.3 is full.", &fields));
         let shown = ["message", "database", "measurement", "shard", "rows"].map(|key| record[key].clone());
         assert_eq!(shown, ["name-2.week at [hidden] is full.", "name-2", HIDDEN, "s1", "7"]);
+        let short = Redactor::new(Some(vec!["a".into()]));
+        assert_eq!(short.text("a store at s3://b/c or /srv/d"), "a store at [hidden] or [hidden]");
         assert_eq!(["64MiB", "/srv/hr", "10.1.2.3"].map(|value| redactor.setting(value)), ["64MiB", HIDDEN, HIDDEN]);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::{
     ContinuousDefinition, ContinuousQueryId, DatabaseId, Duration, Mutant, PolicyError, ProtectedWindows, RestoreId,
-    RuleFile, Timestamp, split_policy,
+    RuleFile, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,17 @@ impl Catalogue {
         self.change([Section::Names]);
     }
 
+    /// Lets dropped policies follow their databases, each from the first name to the second.
+    pub(super) fn rename_retained_policies(&mut self, changes: &[(&str, &str)]) {
+        for retained in self.names.retained.values_mut() {
+            if let Some((owner, policy)) = retained.name.split_once('/')
+                && let Some((_, to)) = changes.iter().find(|(from, _)| *from == owner)
+            {
+                retained.name = format!("{to}/{policy}");
+            }
+        }
+    }
+
     pub(super) fn purge(&mut self, id: DatabaseId, dropped: Timestamp) -> Reply {
         // With another time, it was undropped and dropped again since the command was made.
         let is_meant =
@@ -135,8 +146,9 @@ impl Catalogue {
             // Routers have forgotten the fields of a database that they no longer know.
             self.resend_fields();
         }
-        if retained.name == name && name.contains('/') {
-            let (database, policy) = split_policy(name);
+        if let Some((database, policy)) = name.split_once('/')
+            && retained.name.split_once('/').is_some_and(|(_, own)| own == policy)
+        {
             self.check_whole_database(database)?;
             if self.policies().0[database].get(policy).is_some() {
                 return Err(Refused::Policy(PolicyError::Exists(policy.to_owned())));

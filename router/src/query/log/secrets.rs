@@ -1,15 +1,73 @@
 //! Removes passwords and tokens from the text of a query or an error. Meridian takes none there, but users of other
 //! databases send `CREATE USER … WITH PASSWORD '…'` and `to(token: "…")`. Pure.
 
+use std::collections::BTreeSet;
+
 const MASK: &str = "[hidden]";
-/// The next quoted text after one of these words is a secret. `SET PASSWORD FOR "user" = '…'` has it last.
+/// The next quoted text after one of these words is a secret.
 const KEYWORDS: [&str; 4] = ["password", "token", "secret", "authorization"];
 /// The start of the secrets that Meridian draws.
 const SECRET_PREFIX: &str = "mrd_";
 
 /// Returns the text with each secret replaced.
 pub(super) fn without_secrets(text: &str) -> String {
-    let is_part_of_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
+    match end_of_user_statement(text) {
+        Some(end) => format!("{} {MASK}", without_secrets_by_name(&text[..end])),
+        None => without_secrets_by_name(&without_url_credentials(text)),
+    }
+}
+
+/// Returns the end of the words that begin a statement about users. Their syntax differs among databases, and may be
+/// misspelt, so all that follows counts as secret.
+fn end_of_user_statement(text: &str) -> Option<usize> {
+    const STARTS: [(&str, &str); 5] =
+        [("create", "user"), ("alter", "user"), ("create", "role"), ("alter", "role"), ("set", "password")];
+    let (mut end, mut previous) = (0, "");
+    for piece in text.split_inclusive(|c| !is_part_of_word(c)) {
+        let word = piece.trim_end_matches(|c| !is_part_of_word(c));
+        if STARTS.iter().any(|(verb, noun)| previous.eq_ignore_ascii_case(verb) && word.eq_ignore_ascii_case(noun)) {
+            return Some(end + word.len());
+        }
+        end += piece.len();
+        previous = if word.is_empty() { previous } else { word };
+    }
+    None
+}
+
+fn without_url_credentials(text: &str) -> String {
+    let mut pieces = text.split("://");
+    let mut kept = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let address = piece.split(|c: char| c.is_whitespace() || matches!(c, '"' | '\'')).next().unwrap_or_default();
+        kept += "://";
+        match address.rfind('@') {
+            Some(at) => kept.extend([MASK, &piece[at..]]),
+            None => kept += piece,
+        }
+    }
+    kept
+}
+
+fn is_part_of_word(c: char) -> bool {
+    c.is_alphanumeric() || matches!(c, '_' | '-')
+}
+
+fn is_keyword(word: &str) -> bool {
+    let lower = word.to_ascii_lowercase();
+    KEYWORDS.iter().any(|keyword| lower.ends_with(keyword))
+}
+
+/// Returns the variables that a script passes as secrets, as in `token: name`.
+fn secret_variables(text: &str) -> BTreeSet<&str> {
+    let variable = |(at, _): (usize, &str)| {
+        let parameter = text[..at].trim_end().rsplit(|c| !is_part_of_word(c)).next()?;
+        text[at + 1..].trim_start().split(|c| !is_part_of_word(c)).next().filter(|_| is_keyword(parameter))
+    };
+    text.match_indices(':').filter_map(variable).collect()
+}
+
+fn without_secrets_by_name(text: &str) -> String {
+    let variables = secret_variables(text);
     let (mut kept, mut rest) = (String::with_capacity(text.len()), text);
     while let Some(start) = rest.find(is_part_of_word) {
         let end = rest[start..].find(|c| !is_part_of_word(c)).map_or(rest.len(), |length| start + length);
@@ -17,8 +75,7 @@ pub(super) fn without_secrets(text: &str) -> String {
         kept += &rest[..start];
         kept += if word.starts_with(SECRET_PREFIX) && word.len() > 32 { MASK } else { word };
         rest = &rest[end..];
-        let lower = word.to_ascii_lowercase();
-        if KEYWORDS.iter().any(|keyword| lower.ends_with(keyword))
+        if (is_keyword(word) || variables.contains(word))
             && let Some(quote) = start_of_value(rest)
         {
             kept += &rest[..=quote];
@@ -31,8 +88,7 @@ pub(super) fn without_secrets(text: &str) -> String {
 
 /// Returns the position of the quote that opens the value of a keyword, in the text behind that.
 fn start_of_value(text: &str) -> Option<usize> {
-    let is_assignment = text.trim_start().get(..4).is_some_and(|word| word.eq_ignore_ascii_case("for "));
-    let from = if is_assignment { text.find('=')? } else { usize::from(text.starts_with('"')) };
+    let from = usize::from(text.starts_with('"'));
     let value = text[from..].trim_start_matches(|c: char| c.is_whitespace() || matches!(c, ':' | '='));
     // A quote right behind the word ends a quoted name, unless an assignment follows.
     let is_value = value.starts_with(['\'', '"']) && (from != 1 || text[1..].trim_start().starts_with([':', '=']));
@@ -63,8 +119,12 @@ mod tests {
     #[test]
     fn secrets_go_and_the_rest_stays() {
         for (text, expected) in [
-            ("CREATE USER a WITH PASSWORD 'it''s \\' x' WITH ALL", "CREATE USER a WITH PASSWORD '[hidden]' WITH ALL"),
-            ("set password for \"a\" = 'x'", "set password for \"a\" = '[hidden]'"),
+            ("SHOW USERS; create\n user a WITH PASWORD x", "SHOW USERS; create\n user [hidden]"),
+            ("set password for \"a\" 'x'", "set password [hidden]"),
+            ("ALTER ROLE a PASSWORD $$x$$", "ALTER ROLE [hidden]"),
+            ("OPTIONS (password 'it''s \\' x', a 'b')", "OPTIONS (password '[hidden]', a 'b')"),
+            ("f(a: \"pg://u:x@y@h/d\", b: \"http://h\")", "f(a: \"pg://[hidden]@h/d\", b: \"http://h\")"),
+            ("t = \"x\"\nfrom(token: t)", "t = \"[hidden]\"\nfrom(token: t)"),
             ("to(host: \"h\", token:\"x\")", "to(host: \"h\", token:\"[hidden]\")"),
             ("myToken = \"cut off", "myToken = \"[hidden]"),
             ("{\"Authorization\": \"Bearer x\"}", "{\"Authorization\": \"[hidden]\"}"),
@@ -78,7 +138,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_taken(text in "(password|token| |for |=|:|'|\"|\\\\|é|x){0,12}") {
+        fn any_text_is_taken(text in "(password|token| |set |://|@|=|:|'|\"|\\\\|é|x){0,12}") {
             let masked = without_secrets(&text);
             prop_assert!(masked == text || masked.contains(MASK));
         }

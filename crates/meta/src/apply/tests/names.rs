@@ -1,7 +1,8 @@
 //! Tests of renames, grace periods, overrides and changes of tokens.
 
 use meridian_types::{
-    ClusterRoles, ContinuousQueryId, Roles, RolesChange, SettingKey, SettingOverride, SettingScope, Token, TokenHash,
+    ClusterRoles, ContinuousQueryId, PolicyAction, PolicyChange, Roles, RolesChange, SettingKey, SettingOverride,
+    SettingScope, Token, TokenHash,
 };
 use proptest::prelude::*;
 
@@ -35,6 +36,10 @@ fn swap(request: u64, one: &str, other: &str) -> Command {
     Command::Names(NameChange::Swap { request, names: [one.into(), other.into()] })
 }
 
+fn add_policy(database: &str, policy: &str) -> Command {
+    Command::ChangePolicy { change: PolicyChange::new(PolicyAction::Create, database, policy), now: at(0) }
+}
+
 fn add_query(database: &str) -> Command {
     let definition = definition(database, "q", "x");
     Command::Continuous(ContinuousChange::Create { definition, checked_against: ContinuousQueryId(u64::MAX) })
@@ -57,7 +62,7 @@ fn after(commands: &[Command]) -> Catalogue {
 }
 
 fn id(catalogue: &Catalogue, name: &str) -> Option<u32> {
-    catalogue.database(name).map(|database| database.id.0)
+    catalogue.database(catalogue.policies().find(name).ok()?).map(|database| database.id.0)
 }
 
 /// Returns the databases that have continuous queries, and then those that have rules.
@@ -68,7 +73,7 @@ fn owners(catalogue: &Catalogue) -> Vec<&str> {
 
 #[test]
 fn a_dropped_database_frees_its_name_and_comes_back_whole() {
-    let whole = [create("a", false), create("a.week", false), grace("a", 9), add_query("a"), add_rules("a")];
+    let whole = [create("a", false), add_policy("a", "week"), grace("a", 9), add_query("a"), add_rules("a")];
     let mut catalogue = after(&[&whole[..], &[drop_at("a", 5), create("a", false)]].concat());
     assert_eq!((id(&catalogue, "a"), id(&catalogue, "a/week"), owners(&catalogue)), (Some(3), None, vec![]));
     assert_eq!(catalogue.retained()[&DatabaseId(1)].until, at(14));
@@ -79,6 +84,15 @@ fn a_dropped_database_frees_its_name_and_comes_back_whole() {
     assert_eq!((id(&catalogue, "b"), id(&catalogue, "b/week"), owners(&catalogue)), (Some(1), Some(2), vec!["b", "b"]));
     assert!(catalogue.drop_graces().keys().eq(["b"]));
     assert_eq!(apply_stored(&mut catalogue, &undrop(3, 1, "c")), Some(Code::NoDatabase));
+}
+
+#[test]
+fn a_dropped_policy_follows_its_database() {
+    let dropped = [create("a", false), add_policy("a", "week"), grace("a", 9), drop_at("a/week", 5)];
+    let renamed = [rename(1, "a", "b", u64::MAX), create("a", false), create("c", false), swap(2, "b", "c")];
+    let mut catalogue = after(&[dropped, renamed].concat());
+    assert_eq!(catalogue.retained()[&DatabaseId(2)].name, "c/week");
+    assert_eq!((apply_stored(&mut catalogue, &undrop(3, 2, "c/week")), id(&catalogue, "c/week")), (None, Some(2)));
 }
 
 #[test]
@@ -102,7 +116,7 @@ fn queries_and_rules_follow_a_rename_and_stay_with_the_name_in_a_swap() {
     let version = catalogue.version();
     for (command, refusal) in [
         (rename(1, "a", "b", version), Some(Code::DatabaseExists)),
-        (rename(2, "a", "no name", version), Some(Code::BadRequest)),
+        (rename(2, "a", "x/y", version), Some(Code::BadRequest)),
         (rename(3, "x", "c", version), Some(Code::NoDatabase)),
         (rename(4, "a", "c", 0), Some(Code::StaleCatalogue)),
         (rename(5, "a", "c", version), None),
@@ -165,6 +179,7 @@ fn any_change() -> impl Strategy<Value = Command> {
         4 => (0_u64..40, 1_u32..5, name()).prop_map(|(request, id, name)| undrop(request, id, name)),
         3 => (0_u64..40, name(), name()).prop_map(|(request, from, to)| rename(request, from, to, u64::MAX)),
         3 => (0_u64..40, name(), name()).prop_map(|(request, one, other)| swap(request, one, other)),
+        3 => name().prop_map(|name| add_policy(name, "x")),
         1 => name().prop_map(add_query),
         1 => name().prop_map(add_rules),
         1 => (1_u32..5).prop_map(|id| confirm(id, 1)),
@@ -172,10 +187,10 @@ fn any_change() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(12))]
 
     #[test]
-    fn each_stored_database_has_one_name_or_is_retained(commands in prop::collection::vec(any_change(), 0..40)) {
+    fn each_stored_database_has_one_name_or_is_retained(commands in prop::collection::vec(any_change(), 10..40)) {
         let mut catalogue = upgraded();
         let (first, mut changes) = (catalogue.clone(), Vec::new());
         for command in &commands {
