@@ -107,7 +107,7 @@ class Undo(BackupCase):
         earlier = {number for number, (_, acknowledged) in times.items() if acknowledged < swap_began}
         self.assertEqual(((restored | later) - current, (current & earlier) - restored), (set(), set()))
         self.assertEqual(current & damaged, set())
-        self.assertIn("plant.archive.counts", json.dumps(cluster.execute("SHOW CONTINUOUS QUERIES")))
+        self.assertRegex(json.dumps(cluster.execute("SHOW CONTINUOUS QUERIES")), "before.archive.*plant.archive")
         cluster.expect(f"backup verify {self.store}", "restore point")
 
     def test_a_new_cluster_gets_the_newest_point_with_its_grace_periods_and_roles(self):

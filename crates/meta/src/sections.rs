@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_types::{DatabaseId, Epoch, ShardId};
 use serde::de::DeserializeOwned;
 
-use crate::catalogue::{Catalogue, Counters, Database, Dropped, Placement, Shard, Versions};
+use crate::catalogue::{Catalogue, Counters, Database, Dropped, Placement, Shard};
 use crate::codec::{self, DecodeError, decode};
 use crate::command::NodeSpec;
 use crate::fields::{FieldRecord, Fields};
-use crate::moves::Moves;
 
 /// A key of the store and its new value, or `None` to remove it.
 pub type Change = (Vec<u8>, Option<Vec<u8>>);

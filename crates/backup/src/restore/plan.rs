@@ -50,7 +50,7 @@ impl RestorePlan {
         }
         plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
         plan.add_settings(saved, options.database.as_ref());
-        plan.add_continuous_queries(session, (saved, &target), options.database.as_ref(), now);
+        plan.add_continuous_queries(session, (saved, &target), options, now);
         plan.add_rule_files(session, saved, options.database.as_ref(), now);
         if options.database.is_none() {
             plan.add_tasks(session, (saved, &target), options.with_tokens);
@@ -144,14 +144,20 @@ impl RestorePlan {
         &mut self,
         session: &AdminSession,
         (saved, target): (&Catalogue, &Catalogue),
-        choice: Option<&DatabaseChoice>,
+        options: &RestoreOptions,
         now: Timestamp,
     ) {
-        let all = saved.continuous_queries().iter();
+        let (all, choice) = (saved.continuous_queries().iter(), options.database.as_ref());
         let alone = self.databases.first().filter(|_| choice.is_some());
         for (id, query) in all.filter(|(_, query)| choice.is_none_or(|choice| choice.name == query.database)) {
-            let restored =
-                alone.map_or(Ok(query.clone()), |database| continuous::restored(query, database, saved, target, now));
+            let restored = match alone {
+                None => Ok(query.clone()),
+                // A copy as of a chosen time is meant to take the place of its original. Others are left at rest.
+                Some(copy) if copy.name != query.database && options.at.is_none() => {
+                    Err("the database gets another name".into())
+                }
+                Some(database) => continuous::restored(query, database, saved, target, now),
+            };
             match restored {
                 Err(reason) => session.notice(format!("left out, because {reason}: {}", query.statement)),
                 Ok(query) => {
