@@ -11,21 +11,24 @@ use super::table::Figure;
 use super::writes::SHAPE;
 use crate::load::Mode;
 
-/// The shortest interval, so that a turn of a few seconds has several cuts. The default costs a fifth of this.
-const EVERY: Duration = Duration::from_secs(1);
+/// Time between two points, as by default.
+const EVERY: Duration = Duration::from_secs(5);
+/// Length of a turn, so that each has three cuts.
+const TURN_SECONDS: u64 = 3 * EVERY.as_secs();
 /// Longest wait for a restore point, in seconds.
 const POINT_SECONDS_MAX: u32 = 120;
 
 /// Writes at half load without and with a follower, in turns.
 pub(super) async fn follow(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> ClusterResult<Vec<Figure>> {
     let cluster = ProcessCluster::start(env, program, parent, false).await?;
-    let mut rounds = vec![effort.frames_points];
-    rounds.extend(vec![effort.peak_points; 2 * effort.runs as usize]);
+    let (mut rounds, points_max) = (vec![effort.frames_points], 5 * effort.frames_points);
+    rounds.extend(vec![points_max; 2 * effort.runs as usize]);
     let mut feed = cluster.feed(Mode::Frames, &SHAPE, &rounds).await?;
     let (first, start) = (feed.round(effort.frames_points)?, env.clock.now());
     cluster.send(Mode::Frames, &first, None).await?;
-    let rate = (first.points as f64 / (env.clock.now() - start).as_secs_f64() / 2.0) as u64;
-    let points = (rate * effort.half_load_seconds).min(effort.peak_points);
+    let half_load = (first.points as f64 / (env.clock.now() - start).as_secs_f64() / 2.0) as u64;
+    let rate = half_load.min(points_max / TURN_SECONDS);
+    let points = rate * TURN_SECONDS;
 
     let (mut quiet, mut beside, mut logged, mut uploaded) = (Vec::new(), Vec::new(), 0.0, 0.0);
     for _ in 0..effort.runs {
