@@ -60,6 +60,8 @@ pub(crate) async fn play(bed: &Testbed) -> Checked {
     }
     bed.act_on(&source.cluster.servers(), SimCluster::crash).await;
 
+    // A follower that is killed before its sync leaves a point that only a loss of power removes.
+    bed.workstation.crash();
     let points = check_archive(bed).await?;
     let target = restore::start_target(bed, bed.pick(&[1, 1, 3]), 3).await?;
     let whole = bed.pick(&[&points[points.len() - 1], &bed.pick(&points)]).clone();
@@ -134,7 +136,10 @@ impl FollowedCluster<'_> {
             [(point, backup)] if point != backup => Ok(()),
             _ => Err(Failure::new(Code::NotReady, format!("there is none since {since}"))),
         };
-        bed.retry("a restore point without faults", has_point).await
+        bed.retry("a restore point without faults", has_point).await?;
+        // By then it is synced.
+        bed.sleep_ms(100..300).await;
+        Ok(())
     }
 
     /// Does what an operator might do. The cluster may refuse.
