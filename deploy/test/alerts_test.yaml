@@ -327,9 +327,9 @@ tests:
       - {series: 'meridian_last_restore_point_timestamp_seconds{cluster="alive", instance="b"}', values: '0+60x1610'}
       - {series: 'meridian_last_restore_point_timestamp_seconds{cluster="never", instance="c"}', values: '0x1610'}
     promql_expr_test:
-      - {expr: *firing, eval_time: 19m}
+      - {expr: *firing, eval_time: 26m}
       - expr: *firing
-        eval_time: 22m
+        eval_time: 30m
         exp_samples:
           - {labels: '{alertname="MeridianRestorePointOld", severity="warning", cluster="dead"}', value: 1}
       - {expr: *firing, eval_time: 26h30m}

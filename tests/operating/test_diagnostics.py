@@ -114,7 +114,9 @@ class Diagnostics(BackupCase):
         self.assertNotIn("DEBUG", cluster.base.tail("r1", 1_000))
         cluster.expect("config set query_timeout 100ms")
         endless = "SELECT count(*) FROM generate_series(1, 100000000000) WHERE value % 7 = 0"
-        answer = cluster.request("", "GET", "/api/v3/query_sql?" + urllib.parse.urlencode({"db": "plant", "q": endless}))
+        answer = cluster.request(
+            "", "GET", "/api/v3/query_sql?" + urllib.parse.urlencode({"db": "plant", "q": endless})
+        )
         self.assertRegex(answer.text, "query_timeout|in time")
         cluster.expect("config reset query_timeout")
         cluster.expect("config set snapshot_bytes_per_second 1MiB --for 1s")

@@ -309,8 +309,8 @@ groups:
       - alert: MeridianRestorePointOld
         expr: |
           time() - max by (cluster) (max_over_time(meridian_last_restore_point_timestamp_seconds[26h]) > 0)
-          > 300 < 26 * 3600
-        for: 5m
+          > 120 < 26 * 3600
+        for: 15m
         labels:
           severity: warning
         annotations:
