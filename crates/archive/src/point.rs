@@ -40,7 +40,7 @@ pub struct RestorePoint {
 pub struct PointPiece {
     /// The shard; `None` for the catalogue.
     pub shard: Option<ShardId>,
-    /// Its size and hash, and a name that no other piece or file has.
+    /// The size and hash of the piece, and a name that no other piece or file has.
     pub file: SavedFile,
     key: String,
     offset: u64,

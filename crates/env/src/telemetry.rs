@@ -43,13 +43,13 @@ pub trait ProcessLog: Send + Sync + Debug + 'static {
 pub struct LogLine {
     /// Time by the machine's clock.
     pub time: Timestamp,
-    /// Its level, such as `WARN`.
+    /// The level, such as `WARN`.
     pub level: &'static str,
     /// The module that wrote it.
     pub target: &'static str,
-    /// Its text.
+    /// The message.
     pub message: String,
-    /// Its other fields.
+    /// The other fields of the event.
     pub fields: Vec<(&'static str, String)>,
 }
 

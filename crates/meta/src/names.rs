@@ -43,7 +43,7 @@ pub enum NameChange {
     Rename {
         /// As in `Undrop`.
         request: u64,
-        /// Its name.
+        /// The present name of the database.
         from: String,
         /// A free name.
         to: String,

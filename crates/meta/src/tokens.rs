@@ -22,7 +22,7 @@ pub enum TokenChange {
         name: String,
         /// The roles that change.
         roles: RolesChange,
-        /// Its new expiry, if that changes.
+        /// The new expiry, if that changes.
         expires: Option<Option<Timestamp>>,
         /// Time of the request.
         now: Timestamp,

@@ -15,7 +15,7 @@ use super::Config;
 /// Time between two looks at the clock while an override is temporary.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Its methods return the present values of the settings that can change. The fields have those of the start.
+/// The settings of a router. Methods return the present values, and fields those of the start.
 #[derive(Debug)]
 pub(crate) struct LiveConfig {
     started: Config,

@@ -53,7 +53,7 @@ impl v1::data_server::Data for Data {
     async fn write_frames(&self, request: Request<Streaming<v1::FrameRequest>>) -> Served<Self::WriteFramesStream> {
         let router = Arc::clone(&self.0);
         let traceparent = request.metadata().get("traceparent").and_then(|value| Some(value.to_str().ok()?.to_owned()));
-        // The stream may stay open for ever. Each frame has its own deadline and trace, and its token is checked anew.
+        // The stream may stay open forever. Each frame has its own deadline and trace, and its token is checked anew.
         let mut first = context(&router, &request);
         if Mutant::CheckStreamOnce.is_planted() {
             Arc::make_mut(&mut first.caller).has_admin_certificate = true;

@@ -25,7 +25,7 @@ pub struct RetainedDatabase {
     pub dropped: Timestamp,
     /// End of the grace period.
     pub until: Timestamp,
-    /// Its continuous queries, by the ids that they had.
+    /// The continuous queries of the database, by the ids that they had.
     pub continuous_queries: BTreeMap<ContinuousQueryId, ContinuousDefinition>,
     protected_windows: BTreeMap<ContinuousQueryId, ProtectedWindows>,
     rule_files: BTreeMap<String, RuleFile>,
