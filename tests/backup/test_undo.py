@@ -4,6 +4,8 @@ import contextlib
 import datetime
 import itertools
 import json
+import os
+import re
 import signal
 import threading
 import time
@@ -11,6 +13,7 @@ import time
 import pytest
 
 from harness.backups import START, BackupCase
+from harness.http_client import send
 from harness.processes import wait_until
 
 HOURLY = """CREATE CONTINUOUS QUERY hourly ON plant
@@ -132,6 +135,29 @@ class Undo(BackupCase):
         self.assertEqual((target.databases(), target.listed("db list --dropped")), (["plant", "plant.archive"], []))
         target.expect("db drop plant --yes", "db undrop plant")
 
+    @pytest.mark.slow
+    def test_a_stalled_follower_does_not_keep_the_log_from_being_purged(self):
+        cluster = self.unstarted(nodes=1)
+        cluster.server_variables = {"MERIDIAN_LOG_BYTES": "32MiB"}
+        cluster.launch()
+        cluster.fill()
+        follower = self.follow(cluster)
+        follower.send_signal(signal.SIGSTOP)
+        sizes = []
+        for batch in range(100):
+            lines = (f'bulk,row=r{row} text="{os.urandom(16_000).hex()}" {START + batch}' for row in range(100))
+            cluster.write("plant", "\n".join(lines))
+            page = send(cluster.nodes["n1"][2], None, ("GET", "/metrics", ""), {}).text
+            sizes.append(float(re.search(r"^meridian_node_log_bytes (.+)", page, re.MULTILINE)[1]))
+        # 320 MB were written. The log may exceed its budget by two segments of 32 MiB, and by more during a flush.
+        self.assertLess(max(sizes), 200e6)
+
+        follower.send_signal(signal.SIGCONT)
+        self.wait_for_point(cluster)
+        self.assertEqual(len(cluster.backup_ids(self.store)), 2)
+        cluster.expect(f"backup restore {self.store} --db plant --as copy")
+        self.assertEqual(cluster.execute("SELECT count(text) FROM bulk", "copy")[0]["values"][0][1], 10_000)
+
     def test_a_dropped_database_comes_back_after_a_restart(self):
         cluster = self.cluster()
         cluster.fill("--drop-grace 1d")
@@ -179,7 +205,7 @@ class Undo(BackupCase):
 
         cluster.expect("db rename plant works --dry-run", '"old"', '"new"', "hourly")
         self.assertEqual(cluster.databases(), ["plant", "plant.archive"])
-        cluster.expect("db rename plant works", '"old"', '"new"')
+        cluster.expect("db rename plant works", '"old"', '"new"', "no longer cover", "now cover")
         self.assert_answers(cluster, answers, "works")
         self.assertEqual(cluster.request("root", "POST", "/write?db=plant", "m v=1").status, 404)
         self.assertEqual(

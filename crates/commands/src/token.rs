@@ -91,15 +91,15 @@ struct Alter {
     /// All databases that it may delete from
     #[arg(long, group = "changes", value_name = "DB,…", value_delimiter = ',')]
     delete: Option<Vec<String>>,
-    /// Allow creating backups, or no longer
+    /// Grant or revoke the right to create backups
     #[arg(long, group = "changes", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     backup: Option<bool>,
-    /// Allow seeing the status of the cluster, or no longer
+    /// Grant or revoke the right to see the cluster status
     #[arg(long, group = "changes", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     monitor: Option<bool>,
-    /// Allow everything, in place of its other roles, or no longer
+    /// Grant or revoke the admin role, which replaces all others
     #[arg(long, group = "changes", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     admin: Option<bool>,

@@ -67,7 +67,7 @@ Examples:
 pub(super) struct RenameArgs {
     /// Name of the database
     from: String,
-    /// Its new name
+    /// New name
     to: String,
     /// Give the database that has the new name the old one, in the same step
     #[arg(long)]

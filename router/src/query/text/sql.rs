@@ -5,6 +5,7 @@ mod questions; // answers to the questions of a worker
 mod workers; // the pool of processes
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -156,7 +157,8 @@ impl Query for SqlQuery {
             outcome = Box::pin(self.converse(driver, connection)) => outcome?,
             failure = memory.watch(&handle) => return Err(failure),
         };
-        lease.give_back();
+        // A quick statement ends before the worker's memory is first checked.
+        driver.usage.peak_memory_bytes.fetch_max(lease.give_back() as usize, Ordering::Relaxed);
         for part in outcome? {
             driver.send(part).await?;
         }

@@ -133,12 +133,14 @@ impl WorkerLease<'_> {
         (WorkerConnection(&mut **io), memory)
     }
 
-    /// Keeps a worker that has ended its request for the next one.
-    pub(super) fn give_back(mut self) {
-        self.counted.idle_bytes = self.counted.worker.process.private_bytes().unwrap_or_default();
+    /// Keeps a worker that has ended its request for the next one. Returns the bytes by which it has grown.
+    pub(super) fn give_back(mut self) -> u64 {
+        let bytes = self.counted.worker.process.private_bytes().unwrap_or_default();
+        let grown = bytes.saturating_sub(std::mem::replace(&mut self.counted.idle_bytes, bytes));
         if self.counted.idle_bytes <= IDLE_BYTES_MAX {
             self.pool.idle.lock().push((self.counted, self.pool.clock.now()));
         }
+        grown
     }
 }
 
