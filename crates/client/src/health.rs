@@ -26,8 +26,8 @@ const HEALTHY: &str = "healthy: every copy is there";
 #[derive(Clone, Debug)]
 pub struct ClusterHealth {
     groups: Vec<GroupHealth>,
-    /// The worst first.
-    problems: Vec<String>,
+    verdict: String,
+    summary: String,
 }
 
 impl ClusterHealth {
@@ -35,40 +35,25 @@ impl ClusterHealth {
     pub fn of(status: &v1::ClusterStatusReply) -> Self {
         let nodes = Nodes::of(status);
         let groups = group::all(status, &nodes);
-        if status.shards.is_empty() {
-            let problem = "the cluster is not formed yet: start the remaining nodes with --join";
-            return Self { groups, problems: vec![problem.to_owned()] };
-        }
-        let published: Vec<GroupHealth> = groups.iter().filter(|group| !group.is_pending).cloned().collect();
-        let mut problems = outages(&published, &nodes);
-        let is_writable = problems.is_empty();
-        if is_writable {
-            problems.extend(missing_replicas(&published, &nodes));
-        }
-        problems.extend(resize::stalled(&status.placements, &groups));
-        problems.extend(nodes.faults(&published));
-        problems.extend(clocks::faults(&nodes));
-        if is_writable {
-            problems.extend(placement::unmet(&status.placements, &published, &nodes));
-            let mut clocks = status.nodes.iter().filter_map(|state| state.clock.as_ref());
-            // After a jump back, cutoffs do not count as future ones until the new time is confirmed.
-            let has_jumped_back = |clock: &v1::NodeClock| clock.jump.is_some() && clock.time < clock.steady;
-            let refuses_writes = clocks.any(|clock| !clock.future_cutoffs.is_empty() || has_jumped_back(clock));
-            if let Some(first) = problems.first_mut().filter(|_| !refuses_writes) {
-                first.insert_str(0, "writes and reads work, but ");
-            }
-        }
-        Self { groups, problems }
+        let [verdict, summary] = [Wording::Verdict, Wording::Summary].map(|how| describe(status, &groups, &nodes, how));
+        Self { groups, verdict, summary }
     }
 
     /// True if placements are met, writes work, and no node has a fault.
     pub fn is_healthy(&self) -> bool {
-        self.problems.is_empty()
+        self.verdict == HEALTHY
     }
 
-    /// Returns one line with the problems and their remedies. It starts with `healthy` only if there are none.
+    /// Returns one line with the problems and their remedies. It starts with `healthy` only if there are none. Scripts
+    /// compare with its text, so that never changes: show people the [`summary`](Self::summary).
     pub fn verdict(&self) -> String {
-        if self.is_healthy() { HEALTHY.to_owned() } else { self.problems.join("; ") }
+        self.verdict.clone()
+    }
+
+    /// Returns the same problems and remedies for people. The line starts with `healthy:`, with `degraded:` if reads
+    /// and writes work, or else with `unavailable:`. The rest may be reworded in any release.
+    pub fn summary(&self) -> String {
+        self.summary.clone()
     }
 
     /// Returns the catalogue's group, and then the shards.
@@ -77,30 +62,87 @@ impl ClusterHealth {
     }
 }
 
-/// Describes the groups that cannot be written.
-fn outages(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Vec<String> {
-    let mut outages = Vec::new();
-    if let Some(names) = names_where(groups, |group| !group.has_quorum) {
-        outages
-            .push(format!("no majority, so writes and reads are refused, in {names}{}", nodes.quorum_remedy(groups)));
-    }
-    if let Some(names) = names_where(groups, |group| group.has_quorum && !group.has_space) {
-        outages.push(format!("disks are full, so writes are refused, in {names}"));
-    }
-    if let Some(names) = names_where(groups, |group| group.has_quorum && group.has_space && group.leader.is_none()) {
-        outages.push(format!(
-            "no leader, so writes and reads wait, in {names}: if it lasts, check the network between the nodes"
-        ));
-    }
-    outages
+/// The two texts of a status.
+#[derive(Clone, Copy, Debug)]
+enum Wording {
+    /// For scripts. It never changes.
+    Verdict,
+    /// For people.
+    Summary,
 }
 
+impl Wording {
+    fn pick<T>(self, verdict: T, summary: T) -> T {
+        match self {
+            Self::Verdict => verdict,
+            Self::Summary => summary,
+        }
+    }
+}
+
+/// Puts all problems into one line, the worst first.
+fn describe(status: &v1::ClusterStatusReply, groups: &[GroupHealth], nodes: &Nodes<'_>, wording: Wording) -> String {
+    let unavailable = wording.pick("", "unavailable: ");
+    if status.shards.is_empty() {
+        return format!("{unavailable}the cluster is not formed yet: start the remaining nodes with --join");
+    }
+    let published: Vec<GroupHealth> = groups.iter().filter(|group| !group.is_pending).cloned().collect();
+    let mut problems = outages(&published, nodes, wording);
+    let is_writable = problems.is_empty();
+    if is_writable {
+        problems.extend(wording.pick(missing_replicas(&published, nodes), under_replication(&published, nodes)));
+    }
+    problems.extend(resize::stalled(&status.placements, groups, wording));
+    problems.extend(nodes.faults(&published, wording));
+    problems.extend(clocks::faults(nodes, wording));
+    if is_writable {
+        problems.extend(placement::unmet(&status.placements, &published, nodes));
+    }
+    if problems.is_empty() {
+        return wording.pick(HEALTHY, "healthy: all replicas are up").to_owned();
+    }
+    let mut clocks = status.nodes.iter().filter_map(|state| state.clock.as_ref());
+    // After a jump back, cutoffs do not count as future ones until the new time is confirmed.
+    let has_jumped_back = |clock: &v1::NodeClock| clock.jump.is_some() && clock.time < clock.steady;
+    let works = is_writable && !clocks.any(|clock| !clock.future_cutoffs.is_empty() || has_jumped_back(clock));
+    let state = if works { wording.pick("writes and reads work, but ", "degraded: ") } else { unavailable };
+    format!("{state}{}", problems.join("; "))
+}
+
+/// Describes the groups that cannot be written.
+fn outages(groups: &[GroupHealth], nodes: &Nodes<'_>, wording: Wording) -> Vec<String> {
+    let outage = |is_meant: fn(&GroupHealth) -> bool, verdict: &str, summary: [&str; 2], remedy: &str| {
+        let verdict = format!("{verdict}, in {}", names_where(groups, is_meant)?);
+        Some(wording.pick(verdict, sentence(groups, is_meant, summary)?) + remedy)
+    };
+    let outages = [
+        outage(
+            |group| !group.has_quorum,
+            "no majority, so writes and reads are refused",
+            ["has lost quorum", "have lost quorum"],
+            &nodes.quorum_remedy(groups),
+        ),
+        outage(
+            |group| group.has_quorum && !group.has_space,
+            "disks are full, so writes are refused",
+            ["rejects writes because disks are full", "reject writes because disks are full"],
+            "",
+        ),
+        outage(
+            |group| group.has_quorum && group.has_space && group.leader.is_none(),
+            "no leader, so writes and reads wait",
+            ["has no leader", "have no leader"],
+            &format!(": if it {}, check the network between the nodes", wording.pick("lasts", "persists")),
+        ),
+    ];
+    outages.into_iter().flatten().collect()
+}
+
+/// Describes the replicas and nodes that are down, for the verdict.
 fn missing_replicas(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Option<String> {
     let down = nodes.down();
-    let remedy = if down.is_empty() { String::new() } else { format!(": start {}", list(&down, "and")) };
-    let voters = names_where(groups, |group| group.serving.len() < group.voter_count);
-    let readers = names_where(groups, |group| group.serving_readers != group.readers);
-    match (voters, readers) {
+    let remedy = start(&down);
+    match (names_where(groups, lacks_voters), names_where(groups, lacks_readers)) {
         (Some(voters), Some(readers)) => {
             Some(format!("replicas are missing of {voters}, and readers of {readers}{remedy}"))
         }
@@ -108,6 +150,46 @@ fn missing_replicas(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Option<String>
         (None, Some(readers)) => Some(format!("readers are missing of {readers}{remedy}")),
         (None, None) => (!down.is_empty()).then(|| format!("not every node answers{remedy}")),
     }
+}
+
+/// Describes the replicas and nodes that are down, for the summary.
+fn under_replication(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Option<String> {
+    let down = nodes.down();
+    let (noun, verb) = if down.len() == 1 { ("node", "is") } else { ("nodes", "are") };
+    let parts = [
+        (!down.is_empty()).then(|| format!("{noun} {} {verb} down", list(&down, "and"))),
+        sentence(groups, lacks_voters, ["is under-replicated", "are under-replicated"]),
+        sentence(groups, lacks_readers, ["is missing readers", "are missing readers"]),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    (!parts.is_empty()).then(|| parts.join(", and ") + &start(&down))
+}
+
+fn lacks_voters(group: &GroupHealth) -> bool {
+    group.serving.len() < group.voter_count
+}
+
+fn lacks_readers(group: &GroupHealth) -> bool {
+    group.serving_readers != group.readers
+}
+
+/// Returns the remedy that names these nodes, if there are any.
+fn start(nodes: &BTreeSet<NodeId>) -> String {
+    if nodes.is_empty() { String::new() } else { format!(": start {}", list(nodes, "and")) }
+}
+
+/// Says something of some groups, in the singular or the plural, as in `8 shards have lost quorum (s1 to s8)`.
+fn sentence(groups: &[GroupHealth], is_meant: fn(&GroupHealth) -> bool, [one, several]: [&str; 2]) -> Option<String> {
+    let names = names_where(groups, is_meant)?;
+    let (catalogue, shards): (Vec<&GroupHealth>, Vec<&GroupHealth>) =
+        groups.iter().filter(|group| is_meant(group)).partition(|group| group.id == GroupId::META);
+    let counted = format!("{} {}", shards.len(), if shards.len() == 1 { "shard" } else { "shards" });
+    Some(match (catalogue.len(), shards.len()) {
+        (_, 0) => format!("the catalogue {one} ({names})"),
+        (0, 1) => format!("{counted} {one} ({names})"),
+        (0, _) => format!("{counted} {several} ({names})"),
+        _ => format!("the catalogue and {counted} {several} ({names})"),
+    })
 }
 
 fn names_where(groups: &[GroupHealth], is_meant: impl Fn(&GroupHealth) -> bool) -> Option<String> {

@@ -6,27 +6,29 @@ use meridian_types::limits::CLOCK_OFFSET_NANOS_MAX;
 use meridian_types::{GroupId, Timestamp};
 
 use super::nodes::Nodes;
-use super::{group_names, list};
+use super::{Wording, group_names, list};
 
 /// Describes wrong clocks, a jump of the time, and cutoffs in the future.
-pub(super) fn faults(nodes: &Nodes<'_>) -> Vec<String> {
+pub(super) fn faults(nodes: &Nodes<'_>, wording: Wording) -> Vec<String> {
     let clocks = || nodes.iter().filter_map(|(id, state)| Some((id, state.clock.as_ref()?)));
     let mut faults = Vec::new();
     let cutoffs = || clocks().flat_map(|(_, clock)| &clock.future_cutoffs);
     if let Some(latest) = cutoffs().map(|cutoff| cutoff.time).max() {
         let name = |database: &str| if database.is_empty() { "request ids".into() } else { format!("{database:?}") };
         faults.push(format!(
-            "a wrong clock has expired {} up to {} in {}, so earlier writes are refused: run `meridian cluster clocks \
+            "a wrong clock has expired {} up to {} in {}, so earlier writes are {}: run `meridian cluster clocks \
              repair`",
             list(cutoffs().map(|cutoff| name(&cutoff.database)).collect::<BTreeSet<_>>(), "and"),
             Timestamp::default().saturating_add(latest - latest.rem_euclid(1_000_000_000)),
             group_names(cutoffs().map(|cutoff| GroupId(cutoff.group))),
+            wording.pick("refused", "rejected"),
         ));
     }
     for (id, clock) in clocks().filter(|(_, clock)| clock.offset.unsigned_abs() > CLOCK_OFFSET_NANOS_MAX.unsigned_abs())
     {
-        let remedy =
-            if clock.has_majority { ": set it" } else { ", and no majority agrees on the time: set the clocks" };
+        let disagreement =
+            format!(", and no {} agrees on the time: set the clocks", wording.pick("majority", "quorum"));
+        let remedy = if clock.has_majority { ": set it" } else { disagreement.as_str() };
         faults.push(format!("the clock of {id} is {}{remedy}", describe_offset(clock.offset)));
     }
     let jumped = clocks().find(|(_, clock)| clock.jump.is_some_and(|jump| !jump.may_be_downtime));

@@ -6,7 +6,7 @@ use meridian_proto::v1;
 use meridian_types::{Code, GroupId, NodeId};
 
 use super::group::{GroupHealth, runs};
-use super::{group_names, list, names_where};
+use super::{Wording, group_names, list, names_where, start};
 
 /// The nodes of a status, by id.
 pub(super) struct Nodes<'a>(BTreeMap<NodeId, (&'a v1::Node, &'a v1::NodeState)>);
@@ -66,16 +66,21 @@ impl<'a> Nodes<'a> {
                 needed.insert(id);
             }
         }
-        if needed.is_empty() { String::new() } else { format!(": start {}", list(needed, "and")) }
+        start(&needed)
     }
 
     /// Describes what is wrong with each node, apart from being down.
-    pub(super) fn faults(&self, groups: &[GroupHealth]) -> Vec<String> {
+    pub(super) fn faults(&self, groups: &[GroupHealth], wording: Wording) -> Vec<String> {
         let faults = self.0.iter().flat_map(|(id, (node, state))| {
             let rollback = state.rolled_back.then(|| {
                 format!("{id} has started from an older copy of its directory: it needs all other nodes to catch up")
             });
-            [disk_fault(*id, state), membership_fault(node, state, groups), replica_fault(*id, state, groups), rollback]
+            [
+                disk_fault(*id, state),
+                membership_fault(node, state, groups, wording),
+                replica_fault(*id, state, groups, wording),
+                rollback,
+            ]
         });
         faults.flatten().collect()
     }
@@ -104,13 +109,21 @@ fn disk_fault(id: NodeId, state: &v1::NodeState) -> Option<String> {
     Some(format!("the disk of {id} is {how} ({} MiB free): free space or grow the volume", disk.free_bytes >> 20))
 }
 
-fn membership_fault(node: &v1::Node, state: &v1::NodeState, groups: &[GroupHealth]) -> Option<String> {
+fn membership_fault(
+    node: &v1::Node,
+    state: &v1::NodeState,
+    groups: &[GroupHealth],
+    wording: Wording,
+) -> Option<String> {
     let id = NodeId(node.id);
     let held = groups.iter().filter(|group| group.voters.contains(&id));
     let is_needed = held.clone().any(|group| !group.has_quorum);
     if node.departure() == v1::Departure::Lost {
         return Some(match held.filter(|group| group.id != GroupId::META).count() {
-            _ if is_needed => format!("{id} is marked lost, but can still restore a majority: keep its disk"),
+            _ if is_needed => format!(
+                "{id} is marked lost, but can still restore {}: keep its disk",
+                wording.pick("a majority", "quorum")
+            ),
             0 => format!("{id} is marked lost, and is not removed yet"),
             1 => format!("{id} is marked lost: 1 replica is still to be rebuilt"),
             count => format!("{id} is marked lost: {count} replicas are still to be rebuilt"),
@@ -124,7 +137,7 @@ fn membership_fault(node: &v1::Node, state: &v1::NodeState, groups: &[GroupHealt
     Some(format!("{fault}: run {id} with its original disk{otherwise}"))
 }
 
-fn replica_fault(id: NodeId, state: &v1::NodeState, groups: &[GroupHealth]) -> Option<String> {
+fn replica_fault(id: NodeId, state: &v1::NodeState, groups: &[GroupHealth], wording: Wording) -> Option<String> {
     if !state.reachable {
         return None;
     }
@@ -134,5 +147,8 @@ fn replica_fault(id: NodeId, state: &v1::NodeState, groups: &[GroupHealth]) -> O
         return Some(format!("{id} has {} replicas of {names}: see its log", broken.role));
     }
     let names = names_where(groups, |group| group.voters.contains(&id) && !group.serving.contains(&id))?;
-    Some(format!("{id} has not started its replicas of {names}: if it lasts, see its log"))
+    Some(format!(
+        "{id} has not started its replicas of {names}: if it {}, see its log",
+        wording.pick("lasts", "persists")
+    ))
 }

@@ -1,4 +1,4 @@
-//! Tests the verdict on a healthy cluster, and after each kind of fault.
+//! Tests the verdict and the summary on a healthy cluster, and after each kind of fault.
 
 use meridian_types::Code;
 
@@ -55,6 +55,30 @@ fn without(mut status: v1::ClusterStatusReply, gone: &[u64], code: Code) -> v1::
 fn assert_says(status: &v1::ClusterStatusReply, text: &str) {
     let health = ClusterHealth::of(status);
     assert!(!health.is_healthy() && (health.verdict() + ".").contains(text), "{}", health.verdict());
+    let state = if health.verdict().starts_with("writes and reads work") { "degraded: " } else { "unavailable: " };
+    let summary = health.summary();
+    assert!(summary.starts_with(state) && !summary.contains("majority") && !summary.contains("refused"), "{summary}");
+}
+
+#[test]
+fn the_summary_names_the_state_and_counts_the_shards() {
+    let summary = |groups: &[&[u32]], gone: &[u64]| {
+        ClusterHealth::of(&without(cluster(6, groups), gone, Code::Unreachable)).summary()
+    };
+    let apart: &[&[u32]] = &[THREE, &[4, 5, 6]];
+    assert_eq!(summary(apart, &[]), "healthy: all replicas are up");
+    assert_eq!(summary(&[THREE; 2], &[5, 6]), "degraded: nodes n5 and n6 are down: start n5 and n6");
+    assert_eq!(summary(apart, &[6]), "degraded: node n6 is down, and 1 shard is under-replicated (s1): start n6");
+    assert_eq!(summary(apart, &[3]), "degraded: node n3 is down, and the catalogue is under-replicated (g0): start n3");
+    assert_eq!(summary(apart, &[5, 6]), "unavailable: 1 shard has lost quorum (s1): start n5 or n6");
+    assert_eq!(
+        summary(&[THREE, &[4, 5, 6], &[4, 5, 6], &[4, 5, 6]], &[6]),
+        "degraded: node n6 is down, and 3 shards are under-replicated (s1 to s3): start n6"
+    );
+    assert_eq!(
+        summary(&[THREE; 9], &[2, 3]),
+        "unavailable: the catalogue and 8 shards have lost quorum (g0, s1 to s8): start n2 or n3"
+    );
 }
 
 #[test]

@@ -14,19 +14,21 @@ use crate::health::{ClusterHealth, GroupHealth, group_names};
 /// The state of a cluster. Unknown numbers are null. Ids have the same form as everywhere, such as `n3`.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterRecord {
-    /// The state of the cluster in one sentence.
+    /// The state of the cluster in one sentence, for scripts. Its wording never changes.
     pub verdict: String,
+    /// The same for people. It begins with `healthy:`, `degraded:` or `unavailable:`.
+    pub summary: String,
     /// Id of the cluster.
     pub cluster: String,
     /// Version of the catalogue that the router knows.
     pub map_version: u64,
-    /// Release whose formats the cluster writes.
+    /// Cluster version: the release whose formats the cluster writes.
     pub writes: String,
     /// All nodes, in the order of their ids.
     pub nodes: Vec<NodeRecord>,
-    /// The catalogue's group and the shards. Those without a majority come first.
+    /// The catalogue's group and the shards. Those without quorum come first.
     pub groups: Vec<GroupRecord>,
-    /// Resizes under way. Empty if the catalogue does not answer.
+    /// Resizes in progress. Empty if the catalogue does not answer.
     pub resizes: Vec<ResizeRecord>,
     /// The cold tier, if the nodes have a store.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -198,6 +200,7 @@ impl ClusterRecord {
         groups.sort_by_key(|group| group.has_majority);
         Self {
             verdict: health.verdict(),
+            summary: health.summary(),
             cluster: reply.cluster.clone(),
             map_version: reply.map_version,
             writes: ClusterVersion::from_number(reply.cluster_version).to_string(),
