@@ -6,7 +6,7 @@ use clap_complete::Shell;
 use meridian_commands::failure::CliError;
 use meridian_commands::terminal::output;
 
-/// Print the script by which a shell completes commands and options
+/// Generate shell completions
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -9,12 +9,11 @@ use meridian_env::{Class, Env, run as run_job};
 use meridian_node::{CatalogueReport, FileReport, InspectError, Part, Report, SegmentReport, Usage};
 use meridian_types::{Code, Failure};
 
-/// Tell what lies in the directory of a node that is stopped
+/// Inspect a stopped node's data directory
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Reads only. A part that cannot be read is told as such, and the others are still shown. The node
-must be stopped; with --force its lock is ignored, and what is shown of a node that runs may not
-fit together.
+Read-only. Unreadable parts are reported, and the rest is still shown. The node must be stopped;
+with --force its lock is ignored, and the output for a running node may be inconsistent.
 
 Examples:
   meridian inspect /var/lib/meridian
@@ -22,7 +21,7 @@ Examples:
 pub(crate) struct Args {
     /// The node's directory, which has its identity.toml
     dir: PathBuf,
-    /// Look although a process holds the directory's lock
+    /// Inspect the directory even if a process holds its lock
     #[arg(long)]
     force: bool,
     /// One JSON object
@@ -47,10 +46,11 @@ fn refused(error: InspectError) -> CliError {
             let dir = nodes.first().map_or_else(|| PathBuf::from("DIR"), |node| dir.join(node));
             CliError::usage(message, format!("meridian inspect {}", dir.display()))
         }
-        InspectError::InUse { .. } => {
-            CliError::with_help(Failure::new(Code::InUse, message), "stop the node, or look all the same with --force")
-        }
-        InspectError::Io { .. } => CliError::usage(message, "name a directory that can be read, or add --force"),
+        InspectError::InUse { .. } => CliError::with_help(
+            Failure::new(Code::InUse, message),
+            "stop the node, or use --force to inspect it anyway",
+        ),
+        InspectError::Io { .. } => CliError::usage(message, "specify a readable directory, or add --force"),
     }
 }
 
@@ -97,7 +97,7 @@ fn catalogue(catalogue: &CatalogueReport) -> String {
     let nodes = catalogue.nodes.iter().map(|n| vec![n.id.clone(), n.region.clone(), n.address.clone()]);
     found += &section(&["node", "region", "address"], nodes.collect());
     let databases = catalogue.databases.iter().map(|database| {
-        let retention = database.retention.clone().unwrap_or_else(|| "for ever".into());
+        let retention = database.retention.clone().unwrap_or_else(|| "forever".into());
         vec![database.id.clone(), database.name.clone(), retention]
     });
     found += &section(&["database", "name", "retention"], databases.collect());

@@ -30,7 +30,7 @@ pub(crate) struct LogArgs {
     /// Filter for the log on stderr, such as `info` or `meridian_client=debug`
     #[arg(long, global = true, help_heading = GLOBAL, env = "RUST_LOG", hide_env_values = true, value_name = "FILTER")]
     log: Option<String>,
-    /// Format of the log: lines for people, or one JSON object a line
+    /// Log format: human-readable lines, or one JSON object per line
     #[arg(
         long,
         global = true,
@@ -46,9 +46,9 @@ pub(crate) struct LogArgs {
 /// Format of log events.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Format {
-    /// Lines for people
+    /// Human-readable lines
     Text,
-    /// One JSON object a line, its spans in it
+    /// One JSON object per line, including its spans
     Json,
 }
 

@@ -58,9 +58,9 @@ pub(crate) fn read_settings<P: Program>(args: &Args<P>) -> Result<Values, CliErr
         None => None,
         Some(path) => {
             let read = real::disk().read(&path, CONFIG_BYTES_MAX);
-            let bytes = read.map_err(|error| CliError::usage(error.to_string(), "name a file that can be read"))?;
+            let bytes = read.map_err(|error| CliError::usage(error.to_string(), "specify a readable file"))?;
             let text = String::from_utf8(bytes).map_err(|error| {
-                CliError::usage(format!("{}: {error}", path.display()), "a file of settings is TOML, in UTF-8")
+                CliError::usage(format!("{}: {error}", path.display()), "a settings file must be TOML in UTF-8")
             })?;
             Some((path, text))
         }
@@ -96,7 +96,7 @@ pub(crate) async fn wait_ready(env: &Env, http: &str, within: Duration) -> Resul
 /// acknowledge anything else.
 pub(crate) fn node_ended(ended: Result<Result<(), RunError>, JoinError>) -> Failure {
     match ended {
-        Ok(Ok(())) => Failure::new(Code::Internal, "a node stopped by itself"),
+        Ok(Ok(())) => Failure::new(Code::Internal, "a node stopped unexpectedly"),
         Ok(Err(RunError::Start(failure))) => failure,
         Ok(Err(RunError::Halt(halt))) => {
             tracing::error!(%halt, "aborting");
@@ -109,7 +109,7 @@ pub(crate) fn node_ended(ended: Result<Result<(), RunError>, JoinError>) -> Fail
 /// Returns the failure of a router that ended by itself.
 pub(crate) fn router_ended(ended: Result<Result<(), meridian_router::RunError>, JoinError>) -> Failure {
     match ended {
-        Ok(Ok(())) => Failure::new(Code::Internal, "the router stopped by itself"),
+        Ok(Ok(())) => Failure::new(Code::Internal, "the router stopped unexpectedly"),
         Ok(Err(error @ meridian_router::RunError::MixedClusters(_))) => {
             Failure::new(Code::WrongCluster, error.to_string())
         }

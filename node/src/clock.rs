@@ -145,7 +145,7 @@ impl ClusterClock {
     pub(crate) fn confirm(&self, confirmed: Timestamp) -> Result<(), Failure> {
         let (mut state, times) = self.update();
         let Some(agreed) = state.agreed.as_mut().filter(|_| times.comparison.agreed.is_some()) else {
-            let text = "no majority of the nodes agrees on the time: start the nodes that are down, and set the clocks";
+            let text = "no quorum of nodes agrees on the time: start the nodes that are down, and set the clocks";
             return Err(Failure::new(Code::NotReady, text));
         };
         if !is_close(confirmed.nanos(), times.now.nanos()) {

@@ -131,21 +131,21 @@ pub(crate) enum DataDirError {
     InUse(String),
     #[error("{path} cannot be used: {error}")]
     Io { path: String, error: io::Error },
-    #[error("{file} is damaged: {reason}; if the other files are whole, restore it from a backup of the directory")]
+    #[error("{file} is corrupt: {reason}; if the other files are intact, restore it from a backup of the directory")]
     Damaged { file: String, reason: String },
     #[error(
         "{file} has format version {found}, this binary reads versions {VERSION_MIN} to {VERSION}: use the release \
-         that wrote it, or begin anew in another directory"
+         that wrote it, or start over in another directory"
     )]
     Version { file: String, found: u32 },
     #[error(
-        "{dir} belongs to {node}, which was removed from its cluster: it is of no use any more. To add this machine \
+        "{dir} belongs to {node}, which was removed from its cluster: it can no longer be used. To add this machine \
          again, use an empty directory"
     )]
     Removed { dir: String, node: NodeId },
     #[error(
-        "{dir} belongs to a cluster that writes formats of {writes}, which this release cannot read: install {writes} \
-         or a later one"
+        "{dir} belongs to a cluster at version {writes}, which this release cannot read: install {writes} or a later \
+         one"
     )]
     TooOld { dir: String, writes: ClusterVersion },
     #[error(
@@ -154,9 +154,9 @@ pub(crate) enum DataDirError {
     )]
     Region { dir: String, node: NodeId, stored: String, given: String },
     #[error(
-        "{dir} belongs to {node}, but its log is gone: the node has forgotten its votes and what it acknowledged, and \
-         must not come back under its old name. Restore the directory; or, if that cannot be, run `meridian cluster \
-         replace {node}`, and start a new node in an empty one"
+        "{dir} belongs to {node}, but its log is gone: the node has lost its votes and acknowledged writes, and must \
+         not rejoin under its old id. Restore the directory; or, if that is impossible, run `meridian cluster replace \
+         {node}`, and start a new node in an empty one"
     )]
     LostLog { dir: String, node: NodeId },
 }

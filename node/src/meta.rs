@@ -160,7 +160,7 @@ impl Meta {
 /// on from here.
 fn too_old(what: std::fmt::Arguments<'_>, version: ClusterVersion) -> Halt {
     Halt::new(format!(
-        "{what} has formats of {version}, which this release cannot read: install {version} or a later one"
+        "{what} has cluster version {version}, which this release cannot read: install {version} or a later one"
     ))
 }
 

@@ -43,7 +43,7 @@ impl Metrics {
         registry.register("meridian_node_points_written", "Field values applied for a router", metrics.points.clone());
         registry.register("meridian_node_frames_written", "Frames applied for a router", metrics.frames.clone());
         registry.register("meridian_node_frames_refused", "Frames that were not applied", metrics.refused.clone());
-        let help = "Frames refused because the node held too much already";
+        let help = "Frames rejected because the node held too much already";
         registry.register("meridian_node_frames_overloaded", help, metrics.overloaded.clone());
         registry.register("meridian_node_deletes", "Deletes applied for a router", metrics.deletes.clone());
         let help = "Cutoffs of retention that this node proposed as leader and saw applied";

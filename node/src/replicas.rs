@@ -210,12 +210,12 @@ async fn start(node: &Node, groups: &Groups, shard: &meridian_meta::Shard, repli
             _ if !Mutant::StartTheMovedAgain.is_planted()
                 && retired::load(&*files.disk, &shards, id)?.is_some_and(|left| left >= replica) =>
             {
-                Err(JobError::Full(format!("{replica} has left this node, and the catalogue still tells of it")))
+                Err(JobError::Full(format!("{replica} has left this node, but the catalogue still lists it")))
             }
             Some(damage) if damage.replica == replica => Err(JobError::Damaged(damage.why)),
             // The catalogue is being rebuilt from its log, and still names an earlier replica.
             Some(damage) if damage.replica > replica => {
-                Err(JobError::Full(format!("{} was here, and the catalogue still tells of {replica}", damage.replica)))
+                Err(JobError::Full(format!("{} was here, but the catalogue still lists {replica}", damage.replica)))
             }
             _ => Shard::open(id, incarnation, replica, files, seed),
         };

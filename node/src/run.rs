@@ -193,7 +193,7 @@ async fn stop_services(env: &Env, mut peers: TaskSet<()>, others: [TaskSet<()>; 
 
 fn bind(env: &Env, at: &str, port: Port) -> impl Future<Output = Result<Box<dyn Listener>, Failure>> + Send + use<> {
     let (listening, at) = (listen(env, at, port), at.to_owned());
-    async move { listening.await.map_err(|error| Failure::new(Code::InUse, format!("cannot listen at {at}: {error}"))) }
+    async move { listening.await.map_err(|error| Failure::new(Code::InUse, format!("cannot listen on {at}: {error}"))) }
 }
 
 /// Enters the cluster of this directory. If the directory belongs to none yet, first waits until it begins or joins

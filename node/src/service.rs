@@ -48,7 +48,7 @@ fn deadline_in(env: &Env, ms: u32) -> Instant {
 fn not_leader(group: &impl std::fmt::Display, leader: Option<NodeId>) -> FailureWithLeader {
     let failure = match leader {
         Some(node) => Failure::new(Code::Moved, format!("{group} is led by {node}")),
-        None => Failure::new(Code::NoLeader, format!("{group} has no leader that is known here")),
+        None => Failure::new(Code::NoLeader, format!("{group} has no known leader")),
     };
     (failure.retry_after_ms(50), leader)
 }

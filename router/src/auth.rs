@@ -289,7 +289,7 @@ impl Authorizer {
                 return Err(Failure::new(Code::NotReady, text));
             }
             Some(Some(token)) => format!("token {:?} expired at {}", token.name, token.expires.unwrap_or_default()),
-            Some(None) => "the token is not known: it is wrong, or was revoked".into(),
+            Some(None) => "the token is invalid or was revoked".into(),
             None if self.config.refuses_anonymous && !map.authentication().is_enabled => {
                 "the request has no token, and a router at a public address serves no anonymous clients: create the \
                  first token with an admin certificate, by `meridian token create NAME --admin --certs DIR`"

@@ -104,7 +104,8 @@ impl ChangeFeed {
         let (map, database) = self.auth.newest_database(&context, &request.database, &[Access::Read]).await?;
         if map.cluster_version() < ClusterVersion::V0_3 {
             let text = format!(
-                "the change feed needs cluster version {}, and this cluster writes {}: run `meridian cluster upgrade`",
+                "the change feed needs cluster version {}, and the current version is {}: run `meridian cluster \
+                 upgrade`",
                 ClusterVersion::V0_3,
                 map.cluster_version()
             );
@@ -133,5 +134,5 @@ impl ChangeFeed {
 }
 
 fn stopping() -> Failure {
-    Failure::new(Code::NotReady, "the router stops: continue after the last position, through any router")
+    Failure::new(Code::NotReady, "the router is shutting down: continue after the last position, through any router")
 }

@@ -43,8 +43,8 @@ impl PointRates {
                 return Ok(());
             }
             let text = format!(
-                "database {database:?} is over its limit of {} points a second on this router: send again in \
-                 {seconds:.1} s, or raise it by `meridian db alter --max-points-per-second`",
+                "database {database:?} is over its limit of {} points per second on this router: retry in \
+                 {seconds:.1} s, or raise it with `meridian db alter --max-points-per-second`",
                 debt.per_second
             );
             Err(Failure::new(Code::Overloaded, text).retry_after_ms(((seconds * 1e3) as u32).saturating_add(1)))
@@ -96,8 +96,8 @@ impl QuerySlots {
             return Ok(());
         }
         let text = format!(
-            "database {database:?} is at its limit of {limit} queries at a time on this router: send again later, or \
-             raise it by `meridian db alter --max-queries`"
+            "database {database:?} is at its limit of {limit} concurrent queries on this router: retry later, or \
+             raise it with `meridian db alter --max-queries`"
         );
         Err(Failure::new(Code::Overloaded, text).retry_after_ms(QUERY_RETRY_AFTER_MS))
     }

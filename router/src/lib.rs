@@ -78,10 +78,10 @@ pub struct RouterAddresses {
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The settings name no node.
-    #[error("no node is named: name the gRPC address of at least one, such as 127.0.0.1:7172")]
+    #[error("no nodes were given: specify the gRPC address of at least one, such as 127.0.0.1:7172")]
     NoNodes,
     /// The router cannot listen at an address.
-    #[error("{what} cannot listen at {address}: {source}; choose a free address of this host")]
+    #[error("{what} cannot listen on {address}: {source}; choose a free address of this host")]
     Listen {
         /// `HTTP`, `gRPC` or `PostgreSQL`.
         what: &'static str,

@@ -50,5 +50,5 @@ pub(crate) fn needs_upgrade(what: &str) -> Failure {
 
 /// Refuses something that the formats before a version cannot express.
 pub(crate) fn needs_version(what: &str, version: ClusterVersion) -> Failure {
-    Failure::new(Code::WrongVersion, format!("{what} needs the formats of {version}: run `meridian cluster upgrade`"))
+    Failure::new(Code::WrongVersion, format!("{what} needs cluster version {version}: run `meridian cluster upgrade`"))
 }

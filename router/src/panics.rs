@@ -54,8 +54,8 @@ impl PanicCatcher {
     /// this failure as an unknown outcome.
     fn count(&self) -> Failure {
         self.panics.inc();
-        let text = "the router ran into a bug while it served this request, and has logged it: if the request writes \
-                    or changes something, that may or may not be done";
+        let text = "internal error: the router hit a bug while serving this request, and has logged it; any write or \
+             change in the request may or may not have been applied";
         Failure::new(Code::Internal, text)
     }
 }

@@ -258,7 +258,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         };
         outcome.map_err(|failure| {
             if self.may_have_changed && matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {
-                return Failure::new(Code::Unknown, format!("some changes may be made: {failure}"));
+                return Failure::new(Code::Unknown, format!("some changes may have been applied: {failure}"));
             }
             failure
         })
@@ -353,7 +353,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
             return Ok(());
         }
         self.was_old = true;
-        Err(Failure::new(Code::Moved, "the cluster's map has changed: ask again"))
+        Err(Failure::new(Code::Moved, "the cluster's map has changed: retry"))
     }
 
     /// Sends a part of the answer, and waits while the client is behind.

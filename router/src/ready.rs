@@ -51,7 +51,7 @@ impl Readiness {
     /// Returns the shards that cannot be served, or a failure if none can be.
     pub(crate) async fn ready(&self) -> Result<UnservedShards, Failure> {
         if self.shutdown.is_stopping() {
-            return Err(Failure::new(Code::NotReady, "this router is about to stop"));
+            return Err(Failure::new(Code::NotReady, "this router is shutting down"));
         }
         let mut last = self.linearizable.lock().await;
         if let Some((at, answer)) = &*last

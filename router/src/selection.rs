@@ -108,7 +108,7 @@ mod tests {
         refused(&v1::DeleteRequest { range: empty, ..request(vec![]) }, Code::BadRequest, "is empty");
         refused(&request(vec![matcher("a", v1::MatchOp::Re, "(")]), Code::BadRequest, "takes = and != only");
         refused(&request(vec![matcher("a", v1::MatchOp::Unspecified, "b")]), Code::BadRequest, "matcher");
-        refused(&request(vec![matcher("", v1::MatchOp::Eq, "b")]), Code::BadQuery, "no name for tags");
+        refused(&request(vec![matcher("", v1::MatchOp::Eq, "b")]), Code::BadQuery, "an invalid name for tags");
         refused(&request(vec![matcher("a", v1::MatchOp::Re, "("); 65]), Code::OverLimit, "65 matchers");
         let long = v1::DeleteRequest { measurement: Some("m".repeat(70_000)), ..request(vec![]) };
         let failure = selection(&long).expect_err("refused");

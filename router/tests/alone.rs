@@ -66,19 +66,19 @@ async fn check_writes(env: &Env, http: &str) {
     assert!(body.starts_with(r#"{"code":"unavailable","message":"E00"#), "{body}");
     let (head, body) = post("/write?db=-d HTTP/1.1", b"cpu v=1 1").await;
     assert!(head.starts_with("http/1.1 400"), "{head}");
-    assert!(body.starts_with(r#"{"error":"unable to parse: E0001: \"-d\" is no database name"#), "{body}");
+    assert!(body.starts_with(r#"{"error":"unable to parse: E0001: invalid database name \"-d\""#), "{body}");
     let (head, _) = post("/write HTTP/1.1", b"cpu v=1 1").await;
     assert!(head.starts_with("http/1.1 400"), "{head}");
     let (head, body) = post("/api/v2/write?bucket=d HTTP/1.1\r\nIdempotency-Key: mine", b"cpu v=1 1").await;
-    assert!(head.starts_with("http/1.1 400") && body.contains("is no UUIDv7"), "{head} {body}");
+    assert!(head.starts_with("http/1.1 400") && body.contains("is not a current UUIDv7"), "{head} {body}");
     let far = "ffffffff-0000-7000-8000-000000000000";
     let (head, body) = post(&format!("/write?db=d HTTP/1.1\r\nIdempotency-Key: {far}"), b"cpu v=1 1").await;
-    assert!(head.starts_with("http/1.1 400") && body.contains("is no UUIDv7"), "{head} {body}");
+    assert!(head.starts_with("http/1.1 400") && body.contains("is not a current UUIDv7"), "{head} {body}");
     let ahead = "01f00000-0000-7000-8000-000000000000";
     let (head, body) = post(&format!("/write?db=d HTTP/1.1\r\nIdempotency-Key: {ahead}"), b"cpu v=1 1").await;
     assert!(head.starts_with("http/1.1 400") && body.contains("set the clocks"), "{head} {body}");
     let (head, body) = post("/write?db=d HTTP/1.1\r\nContent-Encoding: gzip", b"cpu v=1 1").await;
-    assert!(head.starts_with("http/1.1 400") && body.contains("is no whole gzip"), "{head} {body}");
+    assert!(head.starts_with("http/1.1 400") && body.contains("is truncated or corrupt"), "{head} {body}");
 }
 
 /// The router reads a body to the end even if it refuses the request before. If it closed the connection at once, the

@@ -313,7 +313,7 @@ class Stores(BackupCase):
         self.assertNotIn("--from-survivors", done.stderr)
         cluster.kill("n1", "n2")
         cluster.expect(
-            f"backup create {self.store} --timeout 5s", "no leader with a majority", "--from-survivors", code=6
+            f"backup create {self.store} --timeout 5s", "no leader with a quorum", "--from-survivors", code=6
         )
 
     def test_s3_takes_large_files_keeps_foreign_ones_and_explains_refusals(self):

@@ -177,7 +177,7 @@ class Undo(BackupCase):
         cluster.execute("DROP RETENTION POLICY archive ON old")
         cluster.expect("db undrop old/archive")
         self.assert_answers(cluster, answers, "old")
-        cluster.expect("db drop old --now --yes", "for good")
+        cluster.expect("db drop old --now --yes", "permanently")
         cluster.expect("db drop plant --yes")
         for name in ["old", "plant"]:
             cluster.expect(f"db undrop {name}", "no dropped database", code=4)

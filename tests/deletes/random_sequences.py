@@ -161,7 +161,7 @@ class ChangeSequence:
             return "is a field"
         tags = {tag for (_, measurement), some in self.schema.items() if measurement in covered for tag in some}
         unknown = (condition.names if len(stored) == 1 else condition.true_if_missing) - tags
-        return "is no tag" if stored and unknown else None
+        return "is not a tag" if stored and unknown else None
 
     def drop_measurement(self) -> None:
         measurement = self.misspelt(self.draw.choice(list(TAGS)))

@@ -76,7 +76,7 @@ class Changes(DatabaseCase):
             ("DELETE FROM temp, door WHERE state != 'ok'", "is a field"),
             ("DELETE FROM /./ WHERE state = ''", "is a field"),
             ("DELETE WHERE id = '1' OR v > 1", "is a field"),
-            ("DELETE WHERE di != '1'", "is no tag"),
+            ("DELETE WHERE di != '1'", "is not a tag"),
             ("DELETE FROM door WHERE id = 1", "single quotes"),
             ("DELETE FROM door WHERE id = '2' OR time < 5s", "under OR"),
             ("DELETE FROM temp, old.door", "retention policy not found: old"),

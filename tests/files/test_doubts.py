@@ -150,7 +150,7 @@ def test_duplicates_and_gaps_are_no_errors(files):
 
 def test_a_bad_cell_is_named_and_its_advice_works(files):
     done = files.load(files.save("m.csv", "time,t,rain\n2025-01-01,4,1\n2025-01-02,5,T\n"), code=9)
-    assert '1 cell refused\n  line 3: field "rain": "T"' in done.stdout
+    assert '1 cell rejected\n  line 3: field "rain": "T"' in done.stdout
     assert "add --null T;" in done.stderr
     assert (files.column("t"), files.column("rain")) == ([4, 5], [1, None])
     files.load("m.csv --null T")

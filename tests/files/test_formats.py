@@ -229,7 +229,7 @@ def test_export_tells_a_file_from_a_folder(files):
     for flags, cause in [
         ("--file m.csv", "one measurement, not 2"),
         ("--file m.xlsx", "cannot write .xlsx"),
-        ("--file m.lp --format csv", "does not fit"),
+        ("--file m.lp --format csv", "does not match"),
         ("--file m.lp --time-zone UTC", "only to CSV"),
         ("--file out.csv --measurement m", "not a plain file"),
     ]:

@@ -324,7 +324,7 @@ class OneDatabase(MigrationTest):
         documents["/api/v2/dbrps"] = {"content": []}
         self.copy(url, "--dry-run", "--start", "-1h", INFLUX_TOKEN="abc==")
         self.assertIn('bucket "unmapped" is not copied', self.stderr)
-        self.assertIn('does not tell the retention of "two/autogen"', self.stderr)
+        self.assertIn('does not report the retention of "two/autogen"', self.stderr)
 
 
 class RowLimit(MigrationTest):

@@ -84,7 +84,7 @@ class Import(unittest.TestCase):
         self.assertRegex(done.stderr, "(?s)skipped in/README.md.*skipped in/c.lp.tmp")
         self.assertEqual(self.values(self.db), [2, 7])
         self.save("in/_INCOMPLETE", "")
-        self.assertIn("has not ended", self.load("in", code=3).stderr)
+        self.assertIn("is an incomplete export", self.load("in", code=3).stderr)
 
     def test_small_files_share_requests(self) -> None:
         """Rows without a time get one instant for each request."""

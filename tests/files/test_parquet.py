@@ -287,7 +287,7 @@ class WeReadTheirs(ParquetCase):
         pq.write_table(table, self.file, column_encoding=encodings, **options)
         whole = self.file.read_bytes()
         self.file.write_bytes(whole[:-10])
-        self.assertRegex(self.load(codes=[REFUSED]), r"m\.parquet.*damaged")
+        self.assertRegex(self.load(codes=[REFUSED]), r"m\.parquet.*corrupt")
         rng = random.Random(1)
         for at in range(4, len(whole) - pq.read_metadata(pa.py_buffer(whole)).serialized_size):
             self.file.write_bytes(whole[:at] + rng.randbytes(1) + whole[at + 1 :])

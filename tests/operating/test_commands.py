@@ -24,7 +24,7 @@ class Operating(OperatorCase):
         self.expect(self.apply_line("default", "voters = 3"), "4 replicas to be added")
         status = self.status()
         self.assertTrue("is not met" in status["verdict"] or all(len(g["voters"]) == 3 for g in status["groups"]))
-        self.expect("cluster moves --watch", "0 under way, 0 planned")
+        self.expect("cluster moves --watch", "0 in progress, 0 planned")
         self.assertEqual([len(group["voters"]) for group in self.status()["groups"]], [3, 3, 3])
 
         shrink = self.apply_line("default", "voters = 1")
@@ -65,8 +65,8 @@ class Operating(OperatorCase):
         ]
         lost = [node for node in range(2, 6) if host(node) in hosts][:2]
         self.kill(*lost)
-        self.expect(f"cluster replace {host(lost[0])}", "no majority in s1", "keep the disks", code=3)
-        self.wait_for("cluster status", r"in s1: start n\d or n\d")
+        self.expect(f"cluster replace {host(lost[0])}", "no quorum in s1", "keep the disks", code=3)
+        self.wait_for("cluster status", r"1 shard has lost quorum \(s1\): start n\d or n\d")
 
     def test_replaced_nodes_have_no_vote(self):
         self.form([f"--region {region}" for region in ["tokyo", "singapore", "seoul"] * 2], shards=1)
@@ -130,8 +130,8 @@ class Operating(OperatorCase):
         for line, text, code in [
             (f"db list --server {host(99)}:{self.http}", "is an HTTP port", 6),
             (f"db list --server {host(1)}:{self.raft}", "is a Raft port", 4),
-            (f"db list --server http://{self.address(99)}", "without http://", 6),
-            (f"db list --server {host(99)}", "is not HOST:PORT", 6),
+            (f"db list --server http://{self.address(99)}", "omit http://", 2),
+            (f"db list --server {host(99)}", "is not HOST:PORT", 2),
             (f"cluster status --server {self.address(1)}", "help: give --server the gRPC port of a router", 4),
             ("cluster init --nodes 1", "is a router, not a storage node", 4),
             (f"{self.node_line(2)} --join {host(1)}:{self.raft}", "Raft port\nhelp: --join takes", 4),

@@ -74,7 +74,7 @@ class Slips(BackupCase):
             segment.write(b"x" * 8192)
         cluster.revive("n3")
         self.assertEqual(cluster.processes.pop("n3").wait(60), 5)
-        self.assertRegex(cluster.tail("n3"), "is damaged.*meridian cluster replace NODE.*then start it in an empty")
+        self.assertRegex(cluster.tail("n3"), "is corrupt.*meridian cluster replace NODE.*then start it in an empty")
         wait_until(lambda: cluster.run_for(60, f"cluster replace {node} --yes").returncode == 0, "it is marked lost")
         (cluster.folder / "n3-data").rename(cluster.folder / "damaged")
         cluster.revive("n3")

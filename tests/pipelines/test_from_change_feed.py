@@ -206,7 +206,7 @@ class KafkaTarget(ChangesTest):
     def test_dead_brokers_are_an_outage_that_loses_nothing(self):
         self.db.write("m v=1 1")
         run = self.start(self.file(f'[to.kafka]\nbrokers = ["{unused_address()}"]\ntopic = "t"'))
-        run.logs("takes no records")
+        run.logs("does not accept records")
         self.assertEqual((run.metric("outages", "copy"), run.metric("rows_total", "copy")), (1, 0))
         self.assertEqual(run.stop(), 0)
         topic, poll = self.new_topic()

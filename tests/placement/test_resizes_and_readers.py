@@ -89,7 +89,7 @@ class Resizing(PodCase):
         cluster.write("slip", f"m v=1 {far}")
         cluster.execute("DELETE FROM m", "slip")
         command = apply(cluster, "shards = 4\nvoters = 1") + " --start-in 1s"
-        cluster.expect(f"{command} --dry-run", f"would take the points from {year}", '"slip"', "would be refused")
+        cluster.expect(f"{command} --dry-run", f"would take the points from {year}", '"slip"', "would be rejected")
         cluster.expect(command, f"would start at {year}", '"slip"', "--max-delay 2", code=3)
         cluster.expect("placement withdraw default", "no border", code=3)
         self.assertEqual(layout(cluster), [(None, None)] * 2)
@@ -130,7 +130,7 @@ class Resizing(PodCase):
         before = cluster.listed("placement list")
         for rules, flags, cause, code in [
             ("shards = 4095", "", "4096", 3),
-            ("shards = 0", "", "no number of shards", 2),
+            ("shards = 0", "", "invalid number of shards", 2),
             ("shards = 4", "--start-in 999ms", "at least 1s", 2),
             ("shards = 4", "--start-in soon", "--start-in", 2),
             ("shards = 4\nreaders = { mars = 1 }", "", '"mars"', 3),
@@ -152,8 +152,8 @@ class Resizing(PodCase):
         cluster.wait_healthy()
         cluster.kill("n3")
         stalling = "shards = 2\nvoters = { n3 = 1 }"
-        cluster.expect(apply(cluster, stalling, "edge") + " --timeout 8s", "from 1 to 2 shards", "goes on", code=8)
-        cluster.expect("cluster status", "writes and reads work", "edge waits for a leader of s4, s5")
+        cluster.expect(apply(cluster, stalling, "edge") + " --timeout 8s", "from 1 to 2 shards", "continues", code=8)
+        cluster.expect("cluster status", "degraded: ", "edge waits for a leader of s4, s5")
         cluster.expect("shard list", "pending")
         before = cluster.listed("placement list")
         cluster.expect(apply(cluster, "shards = 3\nvoters = 1", "edge"), "E0045", "shards = 1", code=4)
@@ -268,7 +268,7 @@ class Readers(PodCase):
         cluster.expect(f"cluster remove {far} --dry-run", "readers", code=3)
 
         cluster.kill("n4")
-        cluster.expect("cluster status", f"writes and reads work, but readers are missing of s1, s2: start {far}")
+        cluster.expect("cluster status", "degraded: ", f"2 shards are missing readers (s1, s2): start {far}")
         cluster.expect(f"cluster drain {node_id(cluster, 'n1')} --dry-run")
         rows += put_around(cluster, resize(cluster, 1, voters + "\nreaders = { n4 = 1 }"), "db")
         cluster.expect(f"backup create {self.store}")

@@ -235,7 +235,7 @@ class FromPrometheus(ImportTest):
     def test_a_killed_copy_resumes(self):
         url, starts = self.kill_on_the_last_day()
         self.assertLess(count(self.target.dump()), count(bits(history())))
-        self.assertIn("no state file of this", self.attempt(url, "--start=-8d", code=2).stderr)
+        self.assertIn("not a state file for this", self.attempt(url, "--start=-8d", code=2).stderr)
         summary = json.loads(self.attempt(url, "--start=-9d", "--json").stdout)
         self.assertEqual(self.target.dump(), bits(history()))
         self.assertEqual([summary["in_source"], summary["in_cluster"]], [count(bits(history()))] * 2)
@@ -282,8 +282,8 @@ class FromPrometheus(ImportTest):
             (f"http://{unused_address()}", [], 6, "refused"),
             (self.source.url.replace("http:", "https:"), [], 5, "TLS"),
             (self.source.url + "/wrong", [], 3, "status 404"),
-            (page, [], 3, "does not answer as Prometheus does"),
-            (silent, [], 3, "does not answer as Prometheus does"),
+            (page, [], 3, "does not respond like Prometheus"),
+            (silent, [], 3, "does not respond like Prometheus"),
             (self.source.url, ["--match", "rate(load[1m])"], 2, "--match"),
             (self.source.url, ["--match", "absent", "--start=-9d"], 4, "no such series"),
             (self.source.url, ["--label", "__name__=a"], 2, "__name__"),

@@ -245,7 +245,7 @@ class Thinning(PeerTest):
             done = self.alter("asked", "--thin", "0s:15s,1y:1h", *flags, typed=typed)
             self.assertEqual(done.returncode, code, done.stderr)
             self.assertIn("one sample in 15s, and one sample in 1h from the age of 365d", done.stderr)
-            self.assertIn("deleted for good", done.stderr)
+            self.assertIn("deleted permanently", done.stderr)
             self.assertEqual(self.settings("asked"), 'metrics of "asked": defaults')
         for flags, typed, expected in [
             (["--thin", "1y:1h, 0s:15s"], "yes", "--thin 0s:15s,365d:1h"),

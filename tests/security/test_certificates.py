@@ -152,7 +152,7 @@ class Certificates(unittest.TestCase):
             certs = openssl_certificate(self.folder / folder, name, *signer, *options, curve=curve)
             return certs, (ca or certs) / "tls.crt"
 
-        passed = "demands valid credentials"
+        passed = "requires valid credentials"
         for (certs, trusted), cause in [
             (make("common-name"), passed),
             (make("signed", *host, ca=p256), passed),

@@ -52,7 +52,7 @@ class MetricNames(PeerTest):
 
     def test_deletes_by_statement(self) -> None:
         self.assertIn("after FROM", query(self.meridian.url, "DELETE WHERE __name__ = 'up'", db=self.db)["error"])
-        self.assertIn("is no tag", query(self.meridian.url, "DELETE FROM up WHERE code != '1'", db=self.db)["error"])
+        self.assertIn("is not a tag", query(self.meridian.url, "DELETE FROM up WHERE code != '1'", db=self.db)["error"])
         for statement, left in [
             ("DELETE FROM up WHERE time < 2s", {"load": 5, "requests": 4, "up": 2}),
             ("DROP SERIES WHERE job =~ /b/", {"load": 3, "requests": 2, "up": 1}),

@@ -35,7 +35,7 @@ def connect(cluster, token, database="own", sslmode="verify-full"):
 def test_a_session_needs_tls_a_token_and_its_role(secured):
     for arguments, message in [
         (("reader", "own", "disable"), "sslmode=require"),
-        (("wrong",), "the token is not known"),
+        (("wrong",), "the token is invalid"),
         (("reader", "other"), "lacks the role"),
         (("reader", "gone"), "lacks the role"),
         (("root", "gone"), "does not exist"),
@@ -88,7 +88,7 @@ def test_flight_takes_tls_and_tokens_on_both_ports(secured, port):
     assert query(secured.secrets["reader"], "own") == [1]
     for token, database, message in [
         (secured.secrets["reader"], "other", "lacks the role"),
-        ("wrong", "own", "not known"),
+        ("wrong", "own", "invalid or was revoked"),
     ]:
         with pytest.raises(Exception, match=message):
             query(token, database)

@@ -25,7 +25,7 @@ pub(crate) const CACHE_DIR: Setting = Setting {
     key: "cold_cache_dir",
     shape: Shape::One("DIR"),
     default: Some(""),
-    help: "Where that cache goes; without it, into the data directory, as far as the replicas leave room",
+    help: "Directory of that cache; by default the data directory, using the space that the replicas leave",
 };
 
 // The same settings for `meridian dev`. A doc comment would replace the help of the command.

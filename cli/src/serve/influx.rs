@@ -55,7 +55,7 @@ async fn read(env: &Env, file: String) -> Result<String, CliError> {
     let read = meridian_env::run(&*env.work, Class::Scan, move || disk.read(&path, VALUE_BYTES_MAX)).await;
     let wrong = |why: String| {
         let message = format!("{file}, which a variable {PREFIX}…_FILE names: {why}");
-        CliError::usage(message, "name a file that can be read")
+        CliError::usage(message, "specify a readable file")
     };
     let bytes = read.map_err(|error| wrong(error.to_string()))?;
     let text = String::from_utf8(bytes).map_err(|error| wrong(error.to_string()))?;
@@ -77,7 +77,10 @@ fn parse(values: &[(&str, String)]) -> Result<Option<Setup>, CliError> {
         return Err(CliError::usage(message, "name the database to create"));
     };
     let retention = parse_duration(value("RETENTION").unwrap_or("0")).map_err(|error| {
-        CliError::usage(format!("variable {PREFIX}RETENTION: {error}"), "use a span such as 30d or 1w, or 0 for ever")
+        CliError::usage(
+            format!("variable {PREFIX}RETENTION: {error}"),
+            "use a duration such as 30d or 1w, or 0 forever",
+        )
     })?;
     let ignored: Vec<_> = LOGIN.into_iter().filter(|name| value(name).is_some()).collect();
     if !ignored.is_empty() {

@@ -24,9 +24,9 @@ impl Program for Node {
     const NAME: &'static str = "node";
     const ABOUT: &'static str = "Start one storage node";
     const EXAMPLES: &'static str = "\
-A node that has no data yet belongs to no cluster: it asks those that it is to join, until one of
-them lets it in, or until `meridian cluster init` tells it to begin one. From then on its directory
-says who it is, and it needs no --join any more.
+A node without data belongs to no cluster. It contacts the --join addresses until one of them admits
+it, or until `meridian cluster init` starts a new cluster on it. After that its identity is stored
+in its data directory, and --join is no longer needed.
 
 Example, on each of three machines, then once on any of them:
   meridian node --data /var/lib/meridian --region eu --join db-1:7172,db-2:7172,db-3:7172 \\
@@ -34,54 +34,54 @@ Example, on each of three machines, then once on any of them:
     --advertise db-1 --certs certs
   meridian cluster init --server db-1:7172 --nodes 3 --certs certs --admin-token-file root.token";
     const SETTINGS: &'static [Setting] = &[
-        Setting { key: "data", shape: Shape::One("DIR"), default: None, help: "Where this node's data goes" },
+        Setting { key: "data", shape: Shape::One("DIR"), default: None, help: "Data directory of this node" },
         Setting {
             key: "region",
             shape: Shape::One("NAME"),
             default: Some("default"),
-            help: "Where it stands: copies of a shard go to different regions first; never changes",
+            help: "Region of this node: a shard's replicas are spread across regions first; cannot be changed",
         },
         Setting {
             key: "zone",
             shape: Shape::One("NAME"),
             default: Some(""),
-            help: "Part of the region that fails as one, like a room: copies in a region go to different zones",
+            help: "Failure domain within the region, such as a room: replicas are spread across zones",
         },
         Setting {
             key: "provider",
             shape: Shape::One("NAME"),
             default: Some(""),
-            help: "Company or network that runs the machine: placements may keep copies apart by it",
+            help: "Company or network that runs the machine: placements can spread replicas across providers",
         },
         Setting {
             key: "join",
             shape: Shape::Many("HOST:PORT"),
             default: Some(""),
-            help: "gRPC addresses of nodes to ask for a cluster; its own may be among them",
+            help: "gRPC addresses of nodes to join; may include this node's own",
         },
         Setting {
             key: "listen_data",
             shape: Shape::One("HOST:PORT"),
             default: Some("127.0.0.1:7172"),
-            help: "Where to listen for routers, operators and nodes that join",
+            help: "Listen address for routers, operators and joining nodes",
         },
         Setting {
             key: "listen_raft",
             shape: Shape::One("HOST:PORT"),
             default: Some("127.0.0.1:7173"),
-            help: "Where to listen for the replicas on other nodes",
+            help: "Listen address for Raft traffic from other nodes",
         },
         Setting {
             key: "listen_http",
             shape: Shape::One("HOST:PORT"),
             default: Some("127.0.0.1:7174"),
-            help: "Where to listen for /metrics, /health and /ready",
+            help: "Listen address for /metrics, /health and /ready",
         },
         Setting {
             key: "advertise",
             shape: Shape::One("HOST"),
             default: Some(""),
-            help: "Host under which others reach this node; without it, the host of each address where it listens",
+            help: "Host name or IP address advertised to others; by default the host of each listen address",
         },
         security::CERTS,
         security::PLAINTEXT,
@@ -92,43 +92,43 @@ Example, on each of three machines, then once on any of them:
             key: "memory_limit_bytes",
             shape: Shape::One("SIZE"),
             default: Some(AUTO),
-            help: "Memory of the process; near it, new series are refused; auto is that of the machine or container",
+            help: "Process memory limit; near it, new series are rejected; auto uses the machine's or container's",
         },
         Setting {
             key: "memory_bytes",
             shape: Shape::One("SIZE"),
             default: Some(AUTO),
-            help: "Memory of points that are in no file yet; near it, writes are refused; auto is 1/4 of the limit",
+            help: "Memory for unflushed points; near it, writes are rejected; auto is 1/4 of the limit",
         },
         Setting {
             key: "scan_memory_bytes",
             shape: Shape::One("SIZE"),
             default: Some(AUTO),
-            help: "Memory of the answers of all queries; near it, their slices get smaller; auto is 1/16 of the limit",
+            help: "Memory for all query results; near it, they are sent in smaller batches; auto is 1/16 of the limit",
         },
         Setting {
             key: "log_bytes",
             shape: Shape::One("SIZE"),
             default: Some("1GiB"),
-            help: "Size of the log on disk that is aimed at, all groups together",
+            help: "Target size of the log on disk, across all groups",
         },
         Setting {
             key: "flush_after",
             shape: Shape::One("SPAN"),
             default: Some("10m"),
-            help: "Longest time that points stay in memory and log alone",
+            help: "Maximum time before points are flushed to files",
         },
         Setting {
             key: "snapshot_bytes_per_second",
             shape: Shape::One("SIZE"),
             default: Some("64MiB"),
-            help: "Speed at which replicas are sent to other nodes",
+            help: "Rate limit for sending replicas to other nodes",
         },
         Setting {
             key: "compare_every",
             shape: Shape::One("SPAN"),
             default: Some("1d"),
-            help: "How often the replicas of a shard are compared, for which each reads all of its rows",
+            help: "Interval between consistency checks of a shard's replicas; each check reads all rows",
         },
         cold::STORE,
         cold::CACHE_BYTES,

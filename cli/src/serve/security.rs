@@ -19,19 +19,19 @@ pub(crate) const PLAINTEXT: Setting = Setting {
     key: "plaintext",
     shape: Shape::Many("TRAFFIC"),
     default: Some(""),
-    help: "Traffic that may lack TLS despite --certs: `cluster` to nodes, `clients` to routers",
+    help: "Traffic allowed in plaintext despite --certs: `cluster` to nodes, `clients` to routers",
 };
 pub(crate) const AUDIT_LOG: Setting = Setting {
     key: "audit_log",
     shape: Shape::One("FILE"),
     default: Some(""),
-    help: "File to which the audit log is appended, in place of stderr",
+    help: "File to which the audit log is appended, instead of stderr",
 };
 pub(crate) const INSECURE_LISTEN: Setting = Setting {
     key: "insecure_listen",
     shape: Shape::Switch,
     default: Some("false"),
-    help: "Allow addresses that other machines can reach, although plaintext or anonymous clients are served",
+    help: "Allow addresses that other machines can reach, even with plaintext or anonymous clients",
 };
 
 /// The values of these settings.
@@ -88,7 +88,7 @@ pub(crate) fn with_audit_log(env: Env, file: Option<PathBuf>) -> Result<Env, Cli
     match real::audit_file(&env, &file) {
         Ok(audit) => Ok(Env { audit, ..env }),
         Err(error) => {
-            Err(CliError::usage(format!("--audit-log {}: {error}", file.display()), "name a file that can be written"))
+            Err(CliError::usage(format!("--audit-log {}: {error}", file.display()), "specify a writable file"))
         }
     }
 }

@@ -97,7 +97,7 @@ pub(crate) struct Args<P> {
 impl<P: Program> clap::Args for Args<P> {
     fn augment_args(command: Command) -> Command {
         let file = Arg::new("config").long("config").value_name("FILE").value_parser(clap::value_parser!(PathBuf));
-        let file = file.help("TOML file with any of these settings; variables and flags come before it");
+        let file = file.help("TOML file with any of these settings; environment variables and flags take precedence");
         let mut command = command.about(P::ABOUT).after_help(P::EXAMPLES).arg(file);
         for setting in P::SETTINGS {
             let default = setting.default.filter(|default| !default.is_empty());
@@ -198,7 +198,7 @@ impl Values {
             } else if !std::mem::replace(&mut has_links, true) {
                 // Kubernetes sets seven and more of them, and the first one says it all.
                 values.mistakes.push(format!(
-                    "variable {name}: Kubernetes sets it for a Service, and it is no setting: put \
+                    "variable {name}: Kubernetes sets it for a Service, and it is not a setting: put \
                      `enableServiceLinks: false` into the pod's spec"
                 ));
             }
@@ -208,7 +208,7 @@ impl Values {
                 values.given.insert(setting.key, (Place::Flag(setting.flag()), value.clone()));
             } else if !values.given.contains_key(setting.key) {
                 let (flag, variable, key) = (setting.flag(), setting.variable(), setting.key);
-                values.mistakes.push(format!("--{flag} is missing: say it, or {variable}, or `{key}` in a file"));
+                values.mistakes.push(format!("--{flag} is missing: set it, or {variable}, or `{key}` in a file"));
             }
         }
         values
@@ -269,7 +269,7 @@ impl Values {
         }
         let message = match &self.mistakes[..] {
             [one] => one.clone(),
-            several => format!("{} settings are wrong:\n  {}", several.len(), several.join("\n  ")),
+            several => format!("{} settings are invalid:\n  {}", several.len(), several.join("\n  ")),
         };
         Err(CliError::usage(message, format!("meridian {} --help, or docs/reference/config.md", self.program)))
     }

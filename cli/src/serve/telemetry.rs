@@ -33,14 +33,14 @@ pub(crate) const TRACE_RATIO: Setting = Setting {
     key: "trace_ratio",
     shape: Shape::One("RATIO"),
     default: Some("0.01"),
-    help: "Share of the requests that are traced, unless the client's traceparent decides",
+    help: "Fraction of requests to trace, unless the client's traceparent decides",
 };
 
 pub(crate) const SLOW_QUERY_THRESHOLD: Setting = Setting {
     key: "slow_query_threshold",
     shape: Shape::One("SPAN"),
     default: Some("1s"),
-    help: "Time from which a query is in the query log, as all failed ones are; 0 logs every query",
+    help: "Log queries that take at least this long, besides all failed ones; 0 logs every query",
 };
 
 pub(crate) const QUERY_LOG: Setting = Setting {
@@ -66,10 +66,10 @@ pub(crate) struct TelemetryArgs {
     /// Collector that gets spans by OTLP over HTTP, such as http://127.0.0.1:4318
     #[arg(long, value_name = "URL", value_parser = base_url)]
     otlp_traces: Option<String>,
-    /// Share of the requests that are traced
+    /// Fraction of requests to trace
     #[arg(long, default_value = "0.01", value_name = "RATIO", value_parser = parse_ratio)]
     pub(crate) trace_ratio: f64,
-    /// Time from which a query is in the query log; 0 logs every query
+    /// Log queries that take at least this long; 0 logs every query
     #[arg(long, default_value = "1s", value_name = "SPAN", value_parser = threshold)]
     pub(crate) slow_query_threshold: Duration,
     /// File to which slow and failed queries are also appended, as JSON
@@ -98,7 +98,7 @@ impl TelemetrySettings {
     pub(crate) async fn apply(self, env: Env, log: RunningLog, service: &str) -> Result<(Env, SpanExporter), CliError> {
         let open = |file: PathBuf| {
             real::log_file(&file, "query log").map_err(|error| {
-                CliError::usage(format!("--query-log {}: {error}", file.display()), "name a file that can be written")
+                CliError::usage(format!("--query-log {}: {error}", file.display()), "specify a writable file")
             })
         };
         let telemetry = Telemetry {

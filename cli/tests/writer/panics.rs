@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::{DATABASE, Operator, SERIES, all_stored, patience, router, three_nodes, until, write};
 
 /// Words of the failure that a panic becomes.
-const BUG: &str = "ran into a bug";
+const BUG: &str = "hit a bug";
 /// Rows of the measurement `long`, which together are too large for an answer in one piece.
 const LONG_ROWS: usize = 24;
 

@@ -139,7 +139,7 @@ impl<'a> PointChains<'a> {
         if backup.cluster != self.cluster {
             return Err(Failure::new(
                 Code::DamagedBackup,
-                format!("the backup {} is of another cluster than its points", backup.id),
+                format!("the backup {} belongs to a different cluster than its restore points", backup.id),
             ));
         }
         Ok(SavedState { backup, points, unusable: None })

@@ -93,7 +93,7 @@ impl BackupContent {
 /// Reason why bytes are no index. The text continues a sentence that names the index.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum IndexError {
-    #[error("is damaged: it does not match its checksum")]
+    #[error("is corrupt: it does not match its checksum")]
     Checksum,
     #[error("has format {0}, and this release reads formats up to {FORMAT}: use a later release")]
     LaterFormat(u32),

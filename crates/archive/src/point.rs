@@ -166,7 +166,7 @@ fn header_end(start: &[u8]) -> Option<usize> {
 
 /// Decodes the start of a point's file. The error continues a sentence that names it.
 fn decode(point: &PointSummary, start: &[u8]) -> Result<RestorePoint, (Code, String)> {
-    let damaged = |why: &str| (Code::DamagedBackup, format!("is damaged: {why}"));
+    let damaged = |why: &str| (Code::DamagedBackup, format!("is corrupt: {why}"));
     let json = header_end(start).and_then(|end| start.get(PREFIX_BYTES..end));
     let json = json.filter(|json| start[4..PREFIX_BYTES] == xxh3_128(json).to_le_bytes());
     let json = json.ok_or_else(|| damaged("its header is missing, or does not match its checksum"))?;

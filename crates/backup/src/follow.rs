@@ -108,7 +108,7 @@ impl Follower<'_> {
                 }
                 Err(failure) if session.is_interrupted() || is_final(&failure, has_succeeded) => return failure,
                 Err(failure) => {
-                    session.notice(format!("warning: a backup has failed, and is tried again: {failure}"));
+                    session.notice(format!("warning: a backup has failed, and will be retried: {failure}"));
                     failures += 1;
                     BACKUP_BACKOFF.pause(&session.env.rng, failures)
                 }
@@ -199,7 +199,7 @@ impl Follower<'_> {
             Ok(stored) => *last = stored,
             Err(PointError::Failed(failure)) => return Err(failure),
             Err(PointError::Broken(why)) => {
-                self.session.notice(format!("{why}: restore points go on with a new backup"));
+                self.session.notice(format!("{why}: restore points continue with a new backup"));
                 *chain = None;
                 self.is_broken.notify_one();
             }

@@ -30,15 +30,15 @@ pub async fn recover(
     // The time only dates the moves that a recovery ends, so a wrong local clock need not hold it up.
     let clock = ClusterClock::of(session, &status);
     if let Some((node, _)) = live_nodes(&status).find(|(node, _)| lost.contains(node)) {
-        let text = format!("{node} is not lost: it answers. `meridian cluster remove {node}` loses no data");
+        let text = format!("{node} is not lost: it is up. `meridian cluster remove {node}` loses no data");
         return Err(Failure::new(Code::BadRequest, text));
     }
     let health = ClusterHealth::of(&status);
     let stalled = health.groups().iter().filter(|group| !group.has_quorum).map(|group| ShardId(group.id.0));
     let stalled: BTreeSet<ShardId> = stalled.collect();
     if stalled.contains(&ShardId(GroupId::META.0)) {
-        let text = "the catalogue has no majority, and cannot be repaired in place: save what is left by `meridian \
-                    backup create URL --from-survivors`, and restore that into a new cluster";
+        let text = "the catalogue has lost quorum, and cannot be repaired in place: save what is left by `meridian \
+             backup create URL --from-survivors`, and restore that into a new cluster";
         return Err(Failure::new(Code::NoLeader, text));
     }
     let catalogue = session.catalogue().await?;
@@ -56,7 +56,7 @@ pub async fn recover(
     session.call(Router::recover, request).await?;
     session.begin(Step::AwaitShards);
     await_shards(session).await.map_err(|failure| {
-        Failure::new(Code::Unknown, format!("the nodes are removed, and the recovery goes on: {failure}"))
+        Failure::new(Code::Unknown, format!("the nodes are removed, and the recovery continues: {failure}"))
     })
 }
 

@@ -282,7 +282,7 @@ impl Cluster {
     ) -> Result<T, Failure> {
         let clock = &*self.inner.env.clock;
         let mut maybe_applied = None;
-        let mut last = Failure::new(Code::NoLeader, format!("{group} has no leader that could be reached in time"));
+        let mut last = Failure::new(Code::NoLeader, format!("{group} has no reachable leader within the timeout"));
         let (began, mut moves) = (clock.now(), 0);
         for attempt in 0_u32.. {
             if let Some((node, address)) = self.target(group, attempt) {

@@ -43,11 +43,12 @@ pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
         toml::from_str(text).map_err(|error| PlacementFileError::Toml(describe_toml_error(text, &error)))?;
     let wrong = |key, why: String| PlacementFileError::Value { key, why };
     if file.shards == Some(0) {
-        return Err(wrong("shards", "0 is no number of shards: write 1 or more, or leave it out".into()));
+        return Err(wrong("shards", "invalid number of shards 0: write 1 or more, or leave it out".into()));
     }
     let count = |value: &toml::Value| {
-        let why =
-            || format!("{value} is no number of voters: write `voters = 3`, or `voters = {{ seoul = 1, tokyo = 2 }}`");
+        let why = || {
+            format!("invalid number of voters {value}: write `voters = 3`, or `voters = {{ seoul = 1, tokyo = 2 }}`")
+        };
         positive(value).ok_or_else(|| wrong("voters", why()))
     };
     let (voters, anywhere) = match &file.voters {
@@ -68,9 +69,7 @@ pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
         "region" => {
             Err(wrong("apart", "regions are kept apart by `voters`: write `voters = { seoul = 1, tokyo = 1 }`".into()))
         }
-        _ => {
-            Err(wrong("apart", format!("{part:?} is nothing that keeps voters apart: write \"zone\" or \"provider\"")))
-        }
+        _ => Err(wrong("apart", format!("invalid failure domain {part:?}: write \"zone\" or \"provider\""))),
     };
     let apart = file.apart.iter().map(apart).collect::<Result<Vec<_>, _>>()?;
     let readers = file.readers.as_ref().map(read_readers).transpose().map_err(|why| wrong("readers", why))?;
@@ -90,10 +89,10 @@ pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
 fn read_readers(value: &toml::Value) -> Result<Vec<v1::RegionReaders>, String> {
     let regions = value
         .as_table()
-        .ok_or_else(|| format!("{value} is no table of regions: write `readers = {{ london = 1 }}`"))?;
+        .ok_or_else(|| format!("{value} is not a table of regions: write `readers = {{ london = 1 }}`"))?;
     let readers = regions.iter().map(|(region, count)| match positive(count) {
         Some(readers) => Ok(v1::RegionReaders { region: region.clone(), readers }),
-        None => Err(format!("{count} is no number of readers: write 1 or more, or leave {region:?} out")),
+        None => Err(format!("invalid number of readers {count}: write 1 or more, or leave {region:?} out")),
     });
     readers.collect()
 }
@@ -128,15 +127,15 @@ mod tests {
     fn mistakes_are_named_with_what_is_right() {
         for (text, says) in [
             ("name = \"a\"\nvoters = {}", "it names no region"),
-            ("name = \"a\"\nvoters = 0", "0 is no number of voters"),
-            ("name = \"a\"\nvoters = { tokyo = \"one\" }", "\"one\" is no number of voters"),
+            ("name = \"a\"\nvoters = 0", "invalid number of voters 0"),
+            ("name = \"a\"\nvoters = { tokyo = \"one\" }", "invalid number of voters \"one\""),
             ("name = \"a\"\nvoters = 3\napart = [\"region\"]", "regions are kept apart by `voters`"),
             ("name = \"a\"\nvoters = 3\napart = [\"rack\"]", "write \"zone\" or \"provider\""),
             ("name = \"a\"\nvoters = 3\nleads = []", "unknown field `leads`, expected one of"),
             ("name = \"a\"\nvoters = 3\nreaders = 1", "write `readers = { london = 1 }`"),
             ("name = \"a\"\nvoters = 3\nreaders = { london = 0 }", "or leave \"london\" out"),
             ("voters = 3", "missing field `name`"),
-            ("name = \"a\"\nvoters = 3\nshards = 0", "0 is no number of shards"),
+            ("name = \"a\"\nvoters = 3\nshards = 0", "invalid number of shards 0"),
             ("voters = 3\nname =\u{a0}\"a\"", "line 2, column 7 has a no-break space (U+00A0)"),
             ("name = \u{201c}a\u{201d}", "a typographic quote"),
             ("name = \"\u{a0}\" x # \u{a0}", "TOML parse error"),

@@ -176,7 +176,8 @@ impl Writer {
     async fn enqueue(&mut self) -> Result<(), Failure> {
         let unstored = self.report.lock().unstored();
         if unstored >= UNSTORED_MAX {
-            let text = format!("{unstored} rows are refused or not known to be stored: flush tells which, and why");
+            let text =
+                format!("{unstored} rows were rejected or have an unknown outcome: flush reports which, and why");
             return Err(Failure::new(Code::PartlyRefused, text));
         }
         if self.queued.is_none() {
@@ -209,7 +210,7 @@ impl Writer {
 
 /// Makes the failure for a task that has ended. That happens before its writer is dropped only if the runtime ends.
 fn ended() -> Failure {
-    Failure::new(Code::Unknown, "the writer's task has ended: what became of its rows is not known")
+    Failure::new(Code::Unknown, "the writer's task has ended: the outcome of its rows is unknown")
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ pub fn address(address: &str) -> Result<String, String> {
         return Err(format!("use HOST:PORT, without {scheme}://"));
     }
     if address.contains(|c: char| c.is_whitespace() || c == ';') {
-        return Err("use HOST:PORT without blanks, and commas between several".into());
+        return Err("use HOST:PORT without spaces, and separate multiple addresses with commas".into());
     }
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     if port.is_none() {

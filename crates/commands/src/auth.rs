@@ -19,16 +19,15 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Refuse requests without a valid token, on every router; needs an admin token itself
+    /// Require a valid token on every router; needs an admin token
     #[command(after_help = "Example:\n  meridian auth enable --token-file root.token")]
     Enable,
     /// Serve requests without a token again; the tokens are kept
     #[command(after_help = "Example:\n  meridian auth disable --token-file root.token")]
     Disable,
-    /// Show if authentication is on, and this router's recent clients without TLS or a valid token
-    #[command(
-        after_help = "Each router knows only its own clients: ask each.\n\nExample:\n  meridian auth status --json"
-    )]
+    /// Show whether authentication is on, and this router's recent clients without TLS or a valid token
+    #[command(after_help = "Each router lists only its own clients: check each.\n\nExample:\n  meridian auth status \
+             --json")]
     Status {
         /// Print one JSON object
         #[arg(long)]
@@ -102,7 +101,7 @@ fn json_line(status: &v1::AuthenticationStatusReply) -> String {
 
 fn plain(status: &v1::AuthenticationStatusReply) -> String {
     let public = match status.refuses_anonymous && !status.enabled {
-        true => ", but this router has a public address and refuses anonymous clients",
+        true => ", but this router has a public address and rejects anonymous clients",
         false => "",
     };
     let (head, minutes) = (state(status.enabled), status.recent_seconds / 60);

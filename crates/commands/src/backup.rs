@@ -66,8 +66,8 @@ impl ArchiveUrl {
 /// Back up a running cluster, and print the id of the backup
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The backup has everything that was acknowledged before it began. Only files are copied that earlier
-backups lack. The exit code is 6 if a shard has no majority.
+The backup contains every write acknowledged before it began. Only files missing from earlier
+backups are copied. The exit code is 6 if a shard has lost quorum.
 
 Examples:
   meridian backup create /mnt/backups
@@ -75,17 +75,17 @@ Examples:
 struct CreateArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// Save what is left of a cluster that has lost a majority for good; may be incomplete
+    /// Back up the surviving replicas of a cluster that has permanently lost quorum; may be incomplete
     #[arg(long)]
     from_survivors: bool,
 }
 
-/// Keep storing restore points, seconds apart, and a backup now and then
+/// Continuously store restore points, seconds apart, and periodic backups
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A restore point has everything that was acknowledged before its time. It costs the cluster no flush,
-and the store only the new entries of the logs. The command runs until ctrl-C or SIGTERM, and waits
-for a cluster or a store that is down.
+A restore point contains every write acknowledged before its time. It needs no flush, and stores
+only the new log entries. The command runs until Ctrl-C or SIGTERM, and waits for a cluster or a
+store that is down.
 
 Examples:
   meridian backup follow s3://backups/meridian --every 5s
@@ -93,13 +93,13 @@ Examples:
 struct FollowArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// Time between two restore points, from 1s on
+    /// Interval between restore points; at least 1s
     #[arg(long, default_value = "5s", value_name = "SPAN", value_parser = interval)]
     every: std::time::Duration,
-    /// Time between two backups; a restore replays the logs of up to this time
+    /// Interval between backups; a restore replays at most this much of the logs
     #[arg(long, default_value = "1h", value_name = "SPAN", value_parser = interval)]
     backup_every: std::time::Duration,
-    /// Time that restores can go back: after each backup, prune what that does not need [default: keep all]
+    /// Restore window: after each backup, prune anything not needed for it [default: keep all]
     #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
     keep: Option<Duration>,
 }
@@ -109,7 +109,7 @@ struct FollowArgs {
 #[command(after_help = "\
 Nothing is overwritten, and databases appear only when they are complete. With --db, continuous
 queries that write into other databases are left out. An interrupted restore can be run again. The
-exit code is 4 for an existing database or an unknown backup, 1 for a damaged one, and 7 if a node
+exit code is 4 for an existing database or an unknown backup, 1 for a corrupt one, and 7 if a node
 lacks the space.
 
 Examples:
@@ -128,22 +128,22 @@ struct RestoreArgs {
     /// Restore only this database, or DATABASE/POLICY as a database of its own
     #[arg(long, value_name = "NAME")]
     db: Option<String>,
-    /// Give that database another name
+    /// Restore that database under another name
     #[arg(long = "as", requires = "db", value_name = "NAME")]
     new_name: Option<String>,
     /// Folder with room for that database's part of one shard [default: TMPDIR or /tmp]
     #[arg(long, requires = "db", value_name = "DIR")]
     scratch: Option<PathBuf>,
-    /// Retention of all restored databases and policies, in place of their own; 0 is for ever
+    /// Override the retention of all restored databases and policies; 0 is forever
     #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
     retention: Option<Duration>,
     /// Add the tokens of the backup to those of the cluster
     #[arg(long, conflicts_with_all = ["db", "new_name", "scratch"])]
     with_tokens: bool,
-    /// Place replicas by the rules of this cluster, and not by those of the backup
+    /// Use this cluster's placement rules instead of the backup's
     #[arg(long)]
     ignore_placement: bool,
-    /// Say what would happen, and change nothing
+    /// Show what would happen, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -168,11 +168,11 @@ async fn create(env: &Env, args: CreateArgs, server: &Server) -> Result<(), CliE
         _ if session.is_interrupted() => CliError::Interrupted,
         Code::NoLeader => CliError::with_help(
             failure,
-            "start the nodes that `meridian cluster status` names; if they are lost for good, add --from-survivors",
+            "start the nodes that `meridian cluster status` names; if they are permanently lost, add --from-survivors",
         ),
         Code::NotReady => CliError::with_help(
             failure,
-            "run it again, perhaps with a longer --timeout; `meridian cluster status` shows if nodes stay silent",
+            "run it again, perhaps with a longer --timeout; `meridian cluster status` shows unresponsive nodes",
         ),
         _ => failure.into(),
     })?;

@@ -15,7 +15,7 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const PUBLIC_MODE: u32 = 0o644;
 const PRIVATE_MODE: u32 = 0o600;
 
-/// Make a CA, and certificates for TLS
+/// Create a CA and TLS certificates
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -32,23 +32,23 @@ enum Command {
     Create(Create),
 }
 
-/// Make a CA: ca.crt, which everyone gets, and ca.key, which no server needs
+/// Create a CA: ca.crt, which everyone gets, and ca.key, which no server needs
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian cert create-ca --out ca")]
 struct CreateCa {
-    /// Folder for the two files; a CA that is there is never replaced
+    /// Output folder for the two files; an existing CA is never replaced
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Time after which the CA expires
+    /// Validity period of the CA
     #[arg(long, value_name = "SPAN", default_value = "3650d", value_parser = crate::positive_duration)]
     expires: Duration,
 }
 
-/// Make a folder for --certs: ca.crt, tls.crt and tls.key
+/// Create a folder for --certs: ca.crt, tls.crt and tls.key
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Certificates of nodes and routers also name localhost. To renew one, run the command again with
---force: a running process takes the new files within 10 seconds. CAs that are in ca.crt stay there.
+--force: a running process reloads the files within 10 seconds. CAs that are in ca.crt stay there.
 
 Examples:
   meridian cert create node db-1 10.0.0.1 --ca ca --out certs
@@ -58,7 +58,7 @@ struct Create {
     /// Role of the certificate: node, router or admin
     #[arg(value_parser = role)]
     role: CertificateRole,
-    /// Names and IP addresses under which a node or a router is reached
+    /// Host names and IP addresses of the node or router
     #[arg(value_name = "HOST", value_delimiter = ',', value_parser = certificate_host)]
     hosts: Vec<String>,
     /// Folder of the CA, with ca.crt and ca.key
@@ -67,10 +67,10 @@ struct Create {
     /// Folder for the three files
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
-    /// Time after which the certificate expires
+    /// Validity period of the certificate
     #[arg(long, value_name = "SPAN", default_value = "365d", value_parser = crate::positive_duration)]
     expires: Duration,
-    /// Replace the certificate and the key that the folder has
+    /// Overwrite an existing certificate and key
     #[arg(long)]
     force: bool,
 }
@@ -102,12 +102,16 @@ fn create_ca(args: &CreateCa, now: Timestamp) -> Result<(), CliError> {
 fn create(args: Create, now: Timestamp) -> Result<(), CliError> {
     let hosts = hosts(args.role, args.hosts)?;
     if !args.force {
-        check_absent(&args.out, ["tls.key", "tls.crt"], "choose another folder, or renew the certificate by --force")?;
+        check_absent(
+            &args.out,
+            ["tls.key", "tls.crt"],
+            "choose another folder, or renew the certificate with --force",
+        )?;
     }
     let ca = CertificateAuthority::open(&args.ca.join("ca.crt"), &args.ca.join("ca.key")).map_err(refused)?;
     if ca.expiry <= now {
         let failure = Failure::new(Code::Tls, format!("the CA in {} expired at {}", args.ca.display(), ca.expiry));
-        return Err(CliError::with_help(failure, "make a new one by `meridian cert create-ca`"));
+        return Err(CliError::with_help(failure, "create a new one with `meridian cert create-ca`"));
     }
     let expiry = output::whole_seconds(now.saturating_add(args.expires.nanos()));
     let issued = ca.issue(args.role, hosts.clone(), now, expiry).map_err(refused)?;
@@ -118,7 +122,7 @@ fn create(args: Create, now: Timestamp) -> Result<(), CliError> {
     let hosts = if hosts.is_empty() { String::new() } else { format!(" for {}", hosts.join(", ")) };
     output::say(&format!("the {role} certificate{hosts} is in {out}, and expires at {expiry}"));
     if ca.expiry < expiry {
-        output::say(&format!("warning: its CA expires before, at {}", ca.expiry));
+        output::say(&format!("warning: its CA expires earlier, at {}", ca.expiry));
     }
     Ok(())
 }
@@ -128,11 +132,11 @@ fn hosts(role: CertificateRole, mut hosts: Vec<String>) -> Result<Vec<String>, C
     match (role, hosts.is_empty()) {
         (CertificateRole::Admin, true) => return Ok(hosts),
         (CertificateRole::Admin, false) => {
-            return Err(CliError::usage("an admin serves no host", "leave the hosts out"));
+            return Err(CliError::usage("an admin certificate takes no host names", "leave the hosts out"));
         }
         (_, true) => {
             let help = format!("meridian cert create {} HOST... --ca DIR --out DIR", role.name());
-            return Err(CliError::usage("no host is named under which the server is reached", help));
+            return Err(CliError::usage("a server certificate needs at least one host name", help));
         }
         (_, false) => {}
     }

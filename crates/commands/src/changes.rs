@@ -12,12 +12,12 @@ use crate::terminal::output;
 /// Size at which the lines of one event are printed. Their tags repeat, so they may be far larger than the event.
 const PRINT_BYTES: usize = 64 << 10;
 
-/// Print the writes and deletes of a database as they happen, one JSON object a line
+/// Print the writes and deletes of a database as they happen, one JSON object per line
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The key `event` is `write`, `delete` or `position`. Applied in their order, the events yield a copy
-of the database; rows may repeat. To continue later, pass the last position to --after. A broken
-stream continues by itself, unless the outage lasts longer than --timeout.
+of the database; rows may repeat. To continue later, pass the last position to --after. An
+interrupted stream resumes automatically, unless the outage lasts longer than --timeout.
 
 Examples:
   meridian changes --db plant
@@ -29,11 +29,11 @@ pub struct Args {
     /// Measurement to read [default: all]
     #[arg(long, value_name = "NAME")]
     measurement: Option<String>,
-    /// Where to begin: now, start, or a position that was printed
+    /// Starting point: now, start, or a previously printed position
     #[arg(long, value_name = "POSITION", default_value = "now", allow_hyphen_values = true)]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     after: String,
-    /// With false, end at a position that covers all that was acknowledged before the command
+    /// If false, stop after all writes that were acknowledged before the command started
     #[arg(long, value_name = "BOOL", default_value = "true", num_args = 0..=1, default_missing_value = "true")]
     #[arg(action = clap::ArgAction::Set)]
     follow: bool,

@@ -62,20 +62,20 @@ impl Args {
     }
 }
 
-/// Show every replica: where it is, whether it leads, how far behind its leader it is
+/// Show cluster health, and the location, role and lag of every replica
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each row is one replica of one group: g0 holds the catalogue, s1, s2, … hold points. `lag` is how
-many entries of its leader's log it has yet to apply; `majority` is how long ago a majority
-answered a leader. A line on stderr says what is wrong and what helps. Groups without a majority
-come first: they are not written and not read until enough of their nodes run, and the exit code
-is 6. A node that does not answer is shown as unreachable, and that alone is no error.
+Each row is one replica of one group: g0 holds the catalogue, s1, s2, … hold points. `lag` is the
+number of leader log entries that it has yet to apply; `quorum` is the time since a quorum last
+answered the leader. A summary on stderr names any problems and their remedies. Groups that have
+lost quorum come first: they serve no reads or writes until enough of their nodes are up, and the
+exit code is 6. A node that does not respond is shown as unreachable; that alone is not an error.
 
-`healthy` means that every node answers and has disk space, the clocks agree, every group has a
-leader that a majority hears, and every placement is met.
+`healthy` means that every node is up and has disk space, the clocks agree, every group has a leader
+in contact with a quorum, and every placement is satisfied.
 
-With --without it says instead what would go on if these nodes were gone, and how long a write would
-wait for a majority. The exit code is 6 if something would stop.
+With --without it shows what would stay available if those nodes were lost, and how long a write
+would wait for a quorum. The exit code is 6 if something would stop.
 
 Examples:
   meridian cluster status
@@ -83,10 +83,10 @@ Examples:
   meridian cluster status --watch
   meridian cluster status --without region=eu")]
 struct StatusArgs {
-    /// Say what would go on without a region=NAME, a zone=NAME, a provider=NAME or a node=n2; may be repeated
+    /// Simulate the loss of region=NAME, zone=NAME, provider=NAME or node=n2; may be repeated
     #[arg(long, value_name = "PART=NAME")]
     without: Vec<Gone>,
-    /// Show it again every two seconds, until interrupted
+    /// Refresh every two seconds until interrupted
     #[arg(long)]
     watch: bool,
     /// One JSON object
@@ -134,7 +134,7 @@ async fn show_status(status: &Status, args: &StatusArgs, server: &Server) -> Res
     }
     let moving =
         if status.is_served() { moves::lines_under_way(server).await.unwrap_or_default() } else { String::new() };
-    output::say(&format!("{}\n{moving}", status.verdict()));
+    output::say(&format!("{}\n{moving}", status.headline()));
     output::print(if args.json { status.json() } else { status.table() })?;
     output::say(&status.summary());
     if status.is_served() { Ok(()) } else { Err(CliError::NoMajority) }

@@ -14,7 +14,7 @@ use crate::terminal::{output, table};
 const STATUS_ATTEMPTS: u32 = 5;
 const STATUS_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
 
-/// See and check the old rows in object storage
+/// Inspect and verify the cold tier in object storage
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Nodes name the store by --cold-store, and each database says when its rows move there.
@@ -32,20 +32,20 @@ enum Command {
     /// Show the cold, local and waiting bytes of each database
     #[command(after_help = "Example:\n  meridian cold status --json")]
     Status {
-        /// One JSON object a line
+        /// One JSON object per line
         #[arg(long)]
         json: bool,
     },
-    /// Do all moves, merges and deletions that are due now, and wait for all replicas
+    /// Run all pending moves, merges and deletions now, and wait for all replicas
     #[command(after_help = "Example:\n  meridian cold sync")]
     Sync,
-    /// Read every byte in the cold store, and name each bad object
+    /// Read every byte in the cold store, and list bad objects
     #[command(after_help = "The exit code is 1 if an object is bad.\n\nExample:\n  meridian cold verify")]
     Verify,
-    /// Give up the bad objects, so that queries of their times succeed again without their rows
+    /// Discard bad objects, so that queries of their time ranges succeed again without their rows
     #[command(after_help = "Example:\n  meridian cold forget --accept-data-loss")]
     Forget {
-        /// Agree that their rows are lost, unless a backup has them
+        /// Accept that their rows are lost, unless a backup has them
         #[arg(long, required = true)]
         accept_data_loss: bool,
     },
@@ -65,8 +65,10 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
             let report = meridian_backup::verify_cold(&server.session().await?, true).await?;
             output::print(report.bad.iter().map(describe).collect::<String>())?;
             output::say(&match report.bad.len() as u64 {
-                0 => "no object is bad, so nothing was given up".to_owned(),
-                count => format!("gave up {}: their rows in these times are lost", output::counted(count, "object")),
+                0 => "no object is bad, so nothing was discarded".to_owned(),
+                count => {
+                    format!("discarded {}: their rows in these time ranges are lost", output::counted(count, "object"))
+                }
             });
             Ok(())
         }

@@ -8,7 +8,7 @@ use crate::failure::CliError;
 use crate::server::{Operations, Server};
 use crate::terminal::{output, table};
 
-/// Change settings of nodes and routers while they run
+/// Change node and router settings at runtime
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian config set log debug --for 10m")]
 pub struct Args {
@@ -26,8 +26,8 @@ enum Command {
 /// Override a setting in all processes that have it
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The override goes before flags, variables and files. It outlasts restarts, and holds for new
-processes too, until it ends or is reset.
+The override takes precedence over flags, environment variables and files. It survives restarts and
+also applies to new processes, until it expires or is reset.
 
 Examples:
   meridian config set log debug --for 10m
@@ -40,7 +40,7 @@ struct SetArgs {
     key: SettingKey,
     /// The value, as for the flag of this name
     value: String,
-    /// Time after which the earlier value holds again [default: never]
+    /// Revert to the previous value after this duration [default: never]
     #[arg(long = "for", value_name = "SPAN", value_parser = crate::positive_duration)]
     lifetime: Option<Duration>,
     /// The processes: all, routers, nodes, or one node such as n2
@@ -48,7 +48,7 @@ struct SetArgs {
     on: SettingScope,
 }
 
-/// End the overrides of a setting, so that each process has its own value again
+/// Remove a setting's overrides, so that each process uses its own value again
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian config reset log")]
 struct ResetArgs {
@@ -64,7 +64,7 @@ struct ResetArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian config list --json")]
 struct ListArgs {
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -115,7 +115,7 @@ async fn set(args: SetArgs, server: &Server) -> Result<(), CliError> {
         |other: &&SettingOverride| other.key == key && (other.until.is_some(), other.scope) > (lifetime.is_some(), on);
     for other in overrides(server).await.unwrap_or_default().iter().filter(goes_first) {
         output::say(&format!(
-            "note: the override {:?} on {} goes first: see `meridian config list`",
+            "note: the override {:?} on {} takes precedence: see `meridian config list`",
             other.value, other.scope
         ));
     }

@@ -22,7 +22,7 @@ pub struct Args {
     /// Pipeline files in TOML, each with one source and one target
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Print the first N rows of each pipeline, and store and acknowledge nothing
+    /// Print the first N rows of each pipeline, without storing or acknowledging anything
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     dry_run: Option<u64>,
     /// Folder for the positions of pipelines that read the change feed

@@ -22,11 +22,11 @@ pub struct CredentialArgs {
     /// Connect with TLS, and trust the CAs of the system
     #[arg(long, global = true, help_heading = GLOBAL)]
     tls: bool,
-    /// Connect with TLS, show the certificate in this folder, and trust its ca.crt
+    /// Connect with TLS, present the certificate in this folder, and trust its ca.crt
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "DIR")]
     #[arg(env = "MERIDIAN_CERTS", hide_env_values = true)]
     certs: Option<String>,
-    /// File with the token to send; without it, the variable MERIDIAN_TOKEN has the token itself
+    /// File containing the token; by default the token is read from MERIDIAN_TOKEN
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "FILE")]
     #[arg(env = "MERIDIAN_TOKEN_FILE", hide_env_values = true)]
     token_file: Option<String>,
@@ -78,7 +78,7 @@ async fn read_secret(env: &Env, file: PathBuf) -> Result<Secret, CliError> {
     const HELP: &str = "name a file that has only the secret, as `meridian token create` prints it";
     if file.to_string_lossy().starts_with("mrd_") && !file.exists() {
         // The error would quote the secret.
-        return Err(CliError::usage("a token is given in place of the name of its file", HELP));
+        return Err(CliError::usage("expected a file name, but got a token", HELP));
     }
     let read = move || {
         let text = real::read_text(&file).map_err(|error| format!("token file {error}"))?;

@@ -55,22 +55,22 @@ struct Create {
     /// Age at which rows move to the cold store of the nodes; 0 is never
     #[arg(long, value_name = "SPAN", value_parser = crate::cold::parse_age)]
     cold_after: Option<Duration>,
-    /// Time after a drop for which `meridian db undrop` brings it back [default: 0]
+    /// Grace period after a drop, during which `meridian db undrop` can restore it [default: 0]
     #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
     drop_grace: Option<Duration>,
-    /// Tags that decide where a series is stored; all tags where none is named
+    /// Tags that determine a series' shard; all tags by default
     #[arg(long, value_name = "TAG,…", value_delimiter = ',')]
     shard_by: Vec<String>,
-    /// Largest lead of a point's time over the clock
+    /// Maximum time that a timestamp may be in the future
     #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = crate::positive_duration)]
     future: Duration,
-    /// Where its copies go, as `meridian placement list` names it; never changes
+    /// Placement of its replicas, from `meridian placement list`; cannot be changed
     #[arg(long, value_name = "NAME", default_value = "default")]
     placement: String,
-    /// Succeed if a database of this name exists already; it keeps its settings, and a warning names those that differ
+    /// Succeed if the database already exists; it keeps its settings, and a warning lists those that differ
     #[arg(long)]
     if_absent: bool,
-    /// Check the name and the placement, and change nothing
+    /// Check the name and the placement, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Print the database as one JSON object
@@ -82,11 +82,11 @@ struct Create {
 /// integers to floats
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A shorter retention takes what is older than it within a minute. A longer one brings nothing back,
-and points from before that are still refused.
+A shorter retention deletes older points within a minute. A longer one does not restore them, and
+points from the expired range are still rejected.
 
-Integers that come for a field of floats are stored as floats. Floats that come for one of
-integers are refused until it is made one of floats.
+Integers written to a float field are stored as floats. Floats written to an integer field are
+rejected until the field is converted with --float.
 
 Examples:
   meridian db alter metrics --retention 90d
@@ -102,17 +102,17 @@ struct Alter {
     /// Age at which points are removed; 0 is never
     #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
     retention: Option<Duration>,
-    /// Largest lead of a point's time over the clock
+    /// Maximum time that a timestamp may be in the future
     #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
     future: Option<Duration>,
     /// Age at which rows move to the cold store of the nodes; 0 stops the moves, and brings no row back
     #[arg(long, value_name = "SPAN", value_parser = crate::cold::parse_age)]
     #[arg(conflicts_with_all = ["policy_name", "detach"])]
     cold_after: Option<Duration>,
-    /// Time for which `meridian db undrop` brings it or a policy back after a drop; 0 frees the space at once
+    /// Grace period for `meridian db undrop` of it or a policy; 0 frees the space immediately
     #[arg(long, value_name = "SPAN", value_parser = parse_duration, conflicts_with_all = ["policy_name", "detach"])]
     drop_grace: Option<Duration>,
-    /// Turn an integer field into a float field, with all that is stored in it; there is no way back
+    /// Convert an integer field and its stored values to float; cannot be undone
     #[arg(long, num_args = 2, value_names = ["MEASUREMENT", "FIELD"])]
     float: Vec<String>,
     /// Give this name to the default retention policy
@@ -133,10 +133,10 @@ struct Alter {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian db list --json")]
 struct List {
-    /// List those that are dropped, and can still be undropped
+    /// List dropped databases that can still be undropped
     #[arg(long)]
     dropped: bool,
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -234,7 +234,7 @@ fn warn_of_other_settings(args: &Create, found: &v1::Database) {
         ("placement", placement, args.placement.clone(), false),
     ] {
         let remedy = match can_change {
-            true => format!("change it by `meridian db alter {name} --{flag} {asked}`"),
+            true => format!("change it with `meridian db alter {name} --{flag} {asked}`"),
             false => "that cannot be changed".to_owned(),
         };
         if has != asked {
@@ -258,9 +258,7 @@ fn not_listed(failure: impl Into<Failure>) -> CliError {
 async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
     let Create { name, placement, .. } = args;
     if !database_name_is_valid(name) {
-        return Err(
-            Failure::new(Code::BadRequest, format!("{name:?} is no name of a database: {DATABASE_NAMES}")).into()
-        );
+        return Err(Failure::new(Code::BadRequest, format!("invalid database name {name:?}: {DATABASE_NAMES}")).into());
     }
     let mut admin = server.admin().await?;
     let databases = server.ask(admin.list_databases(v1::ListDatabasesRequest {})).await?.into_inner().databases;
@@ -281,7 +279,7 @@ async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
     warn_of_earlier_roles(name, server).await;
     output::say(&match exists {
         true => format!("database {name:?} exists, and would stay as it is"),
-        false => format!("database {name:?} would be made in placement {placement}"),
+        false => format!("database {name:?} would be created in placement {placement}"),
     });
     let outcome = serde_json::json!({ "name": name, "state": if exists { "exists" } else { "planned" } });
     if args.json { output::print(format!("{outcome}\n")) } else { Ok(()) }
@@ -354,7 +352,7 @@ async fn expiring(args: &Alter, stored: &str, kept_nanos: i64, server: &Server) 
     let cutoff = server.env.clock.wall().saturating_add(-retention.nanos());
     let rows = loss::rows(server, args.confirmation, &[stored], TimeRange::new(Timestamp::MIN, cutoff).ok()?).await?;
     let unit = if retention.nanos() < HOUR_NANOS { " (less than an hour)" } else { "" };
-    Some(format!("A retention of {retention}{unit} deletes {rows} of {stored:?} for good: all before {cutoff}."))
+    Some(format!("A retention of {retention}{unit} deletes {rows} of {stored:?} permanently: all before {cutoff}."))
 }
 
 async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
@@ -364,8 +362,10 @@ async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
         v1::FieldName { measurement, field }
     };
     let floats: Vec<v1::FieldName> = args.float.as_chunks().0.iter().map(name).collect();
-    let made: Vec<String> =
-        floats.iter().map(|one| format!("field {:?} of {:?} is one of floats", one.field, one.measurement)).collect();
+    let made: Vec<String> = floats
+        .iter()
+        .map(|one| format!("field {:?} of {:?} is now a float field", one.field, one.measurement))
+        .collect();
     let request = v1::AlterDatabaseRequest { name: args.name, retention, future, floats };
     let mut admin = server.admin().await?;
     let reply = server.change(admin.alter_database(request), server.deadline()).await;
@@ -376,9 +376,9 @@ async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
     })?;
     made.iter().for_each(|made| output::say(made));
     let DatabaseRecord { name, retention, future, .. } = reply.into_inner().database.unwrap_or_default().into();
-    let retention = retention.unwrap_or_else(|| "for ever".into());
+    let retention = retention.unwrap_or_else(|| "forever".into());
     output::say(&format!(
-        "database {name:?} keeps points {retention}, and takes them up to {future} ahead of the clock"
+        "database {name:?} keeps points {retention}, and accepts them up to {future} ahead of the clock"
     ));
     Ok(())
 }
@@ -417,7 +417,7 @@ fn plain(databases: Vec<v1::Database>) -> String {
     let headings = ["name", "id", "retention", "future", "shard by", "placement"].map(table::text);
     let row = |database| {
         let view = DatabaseRecord::from(database);
-        let retention = view.retention.unwrap_or_else(|| "for ever".into());
+        let retention = view.retention.unwrap_or_else(|| "forever".into());
         let shard_by = view.shard_by.map_or_else(|| "all tags".into(), |tags| tags.join(","));
         vec![view.name, view.id, retention, view.future, shard_by, view.placement]
     };

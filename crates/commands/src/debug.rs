@@ -28,7 +28,7 @@ const CATALOGUE_WAIT_MAX: Duration = Duration::from_secs(4);
 const PROCESSES_AT_ONCE: usize = 8;
 const QUERIES_MAX: u32 = 1_000;
 
-/// Collect what helps to find the cause of a problem
+/// Collect diagnostics for troubleshooting
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian debug bundle --out bundle.zip")]
 pub struct Args {
@@ -44,8 +44,8 @@ enum Command {
 /// Write the status, settings, versions, metrics, recent log lines and query logs of all processes into a ZIP file
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-It needs one router, and no quorum. The file has no secrets and no rows. Its manifest.json names the
-parts that are missing.
+It needs one router, and works without quorum. The file contains no secrets or rows. Its
+manifest.json names the parts that are missing.
 
 Examples:
   meridian debug bundle --out bundle.zip
@@ -54,7 +54,7 @@ struct BundleArgs {
     /// The file to write, or - for stdout
     #[arg(long, default_value = "meridian-bundle.zip", value_name = "FILE")]
     out: PathBuf,
-    /// Also hide the texts of queries, and the names of databases, tokens, hosts and the like
+    /// Also redact query texts, and the names of databases, tokens, hosts and the like
     #[arg(long)]
     redact: bool,
 }
@@ -201,7 +201,5 @@ async fn save(server: &Server, path: PathBuf, bytes: Vec<u8>) -> Result<(), CliE
         written.and_then(|()| disk.rename(&partial, &path)).inspect_err(|_| drop(disk.remove(&partial)))
     };
     let written = meridian_env::run(&*server.env.work, Class::Serial, write).await;
-    written.map_err(|error| {
-        CliError::usage(format!("--out {name}: {error}"), "name a file in a folder that can be written")
-    })
+    written.map_err(|error| CliError::usage(format!("--out {name}: {error}"), "specify a file in a writable folder"))
 }

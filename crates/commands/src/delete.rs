@@ -17,11 +17,11 @@ use crate::terminal::output::counted;
 /// Rows of one measurement, with all of their fields.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Conditions are host=a and host!=a, as queries take them; a tag that is missing is empty. The range
-holds its start and not its end. The rows are counted first; what is written to the range between
-the count and the delete goes, too. What is deleted is gone for every query that starts afterwards;
-what is written afterwards stays. A delete is not one step over all shards: while it runs, a query
-may see a part of it done.
+Conditions are host=a and host!=a, as in queries; a missing tag counts as empty. The range includes
+its start and excludes its end. The rows are counted first; rows written to the range between the
+count and the delete are also deleted. Queries that start after the delete do not see the rows, and
+later writes are kept. A delete is not atomic across shards: a concurrent query may see it partly
+applied.
 
 Examples:
   meridian delete cpu --db metrics --start 2026-01-01T00:00:00Z --end 2026-02-01T00:00:00Z
@@ -35,10 +35,10 @@ pub struct Args {
     /// A condition on a tag, or several joined by `and`; all must hold
     #[arg(long = "where", value_name = "TAG=VALUE", value_parser = plain)]
     matchers: Vec<All<v1::Matcher>>,
-    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: String,
-    /// First instant that stays
+    /// End of the range (exclusive)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     end: String,
     #[command(flatten)]
@@ -126,7 +126,7 @@ fn done(what: &str, reply: &v1::DeleteReply) -> String {
 fn failed(failure: Failure, db: &str) -> CliError {
     match failure.code {
         Code::Unknown => {
-            let help = "run it again; what has been written to the range meanwhile goes, too";
+            let help = "run it again; rows written to the range in the meantime are also deleted";
             CliError::with_help(failure, help)
         }
         Code::NoMeasurement => CliError::with_help(failure, "check the name: names are case-sensitive"),

@@ -38,22 +38,22 @@ pub struct Args {
     /// An empty or missing folder, s3://BUCKET/PREFIX, or - for stdout
     #[arg(long, value_name = "FOLDER", required_unless_present = "file")]
     out: Option<String>,
-    /// One file in place of a folder: NAME.csv, NAME.parquet or NAME.lp, also with .gz or .zst
+    /// One file instead of a folder: NAME.csv, NAME.parquet or NAME.lp, also with .gz or .zst
     #[arg(long, value_name = "NAME", conflicts_with = "out")]
     file: Option<String>,
     /// Format of the files [default: parquet, or the one that the name of --file has]
     #[arg(long, value_enum)]
     format: Option<ExportFormat>,
-    /// Zone in which CSV spells times, with their offset: Europe/Berlin or -05:00 [default: UTC]
+    /// Time zone of CSV timestamps, which include their offset: Europe/Berlin or -05:00 [default: UTC]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<OutputZone>,
     /// Only this measurement or metric; may be repeated
     #[arg(long = "measurement", value_name = "NAME")]
     measurements: Vec<String>,
-    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: Option<String>,
-    /// First instant that is left out
+    /// End of the range (exclusive)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     end: Option<String>,
     /// Print the summary as one JSON object
@@ -68,8 +68,8 @@ tags, then by time. The folder has a file _INCOMPLETE until the export has ended
 --file replaces a file of that name once the export is complete. CSV and Parquet then hold one
 measurement.
 
-An export has everything that was acknowledged before it began, and may have later writes. A query
-that breaks off is resumed, for up to --timeout.
+An export contains every write acknowledged before it began, and may contain later writes. An
+interrupted query is resumed, for up to --timeout.
 
 Examples:
   meridian export --db plant --out plant/

@@ -32,10 +32,10 @@ pub enum CliError {
     #[error("cannot write the output: {0}")]
     Output(io::Error),
     /// The reader of stdout, such as `head`, has closed the pipe. No error is printed.
-    #[error("the reader of the output is gone")]
+    #[error("the output pipe was closed")]
     ReaderGone,
     /// A group has no majority. The command has already said so.
-    #[error("a group has no majority")]
+    #[error("a group has lost quorum")]
     NoMajority,
     /// Ctrl-C.
     #[error("interrupted")]

@@ -40,7 +40,7 @@ use crate::write::{self, BATCH_LINES_DEFAULT, Progress, Summary, Uploader};
 
 /// The options of the command. Wide because each kind of source has a group of its own.
 #[derive(Debug, clap::Args)]
-#[command(about = "Many rows: several requests at a time, and an exact summary")]
+#[command(about = "Bulk load with concurrent requests and an exact summary")]
 #[command(after_help = "\
 Files may be gzip or zstd. A folder or a ZIP archive is read with its subfolders, in the order of
 the names, without those that begin with . or _. In CSV, JSON, Parquet and workbooks the time and
@@ -48,17 +48,17 @@ the types are inferred from the values, and other columns are fields unless they
 file of InfluxDB goes to the databases and retention policies that it names; missing ones are
 created, and none are merged.
 
-Tables are read whole before anything is stored. If their rows would overwrite each other, a text
-column that tells them apart becomes a tag. Where something is in doubt, nothing is stored, and the
-error has the commands that would work.
+Tables are read in full before anything is stored. If their rows would overwrite each other, a text
+column that distinguishes them becomes a tag. If anything is ambiguous, nothing is written, and the
+error lists the commands that would work.
 
-Good lines and cells are stored; bad ones are counted, and the first ten named. In line protocol,
-of two values for one field and instant the later line wins. To import a file again is safe where
-lines have timestamps.
+Valid lines and cells are stored; invalid ones are counted, and the first ten are listed. In line
+protocol, the later line wins if two have the same series, field and timestamp. Importing a file
+again is safe if its lines have timestamps.
 
-At ctrl-C nothing new is sent, and the summary says which lines are certainly stored.
+On Ctrl-C nothing more is sent, and the summary lists the lines that were written.
 
-Exit codes besides the usual: 9 some lines or cells refused, 3 all of them, 8 some lines may or may
+Exit codes besides the usual: 9 some lines or cells rejected, 3 all of them, 8 some lines may or may
 not be stored, 130 interrupted.
 
 Examples:
@@ -83,10 +83,10 @@ pub struct ImportArgs {
     /// Unit of timestamps: ns, us, ms or s [default: ns in line protocol, elsewhere by magnitude]
     #[arg(long, value_parser = write::precision, conflicts_with = "from_influxdb")]
     precision: Option<Precision>,
-    /// Check the whole input, show the mapping and five rows, and change nothing
+    /// Check the whole input, show the mapping and five rows, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Lines of one request; fewer if they are long
+    /// Maximum lines per request; fewer if they are long
     #[arg(
         long,
         value_name = "N",
@@ -94,7 +94,7 @@ pub struct ImportArgs {
         value_parser = clap::value_parser!(u32).range(1..=100_000)
     )]
     batch_lines: u32,
-    /// Requests under way at a time
+    /// Concurrent requests
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=64))]
     parallel: u32,
     /// The summary as one JSON object
@@ -118,10 +118,10 @@ pub struct ImportArgs {
 #[derive(Debug, clap::Args)]
 #[group(requires = "server_to_copy", conflicts_with = "paths")]
 struct CopyArgs {
-    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: Option<String>,
-    /// First instant that is not copied
+    /// End of the range to copy (exclusive)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     end: Option<String>,
     /// File from which the same command resumes; by default one in ~/.local/state/meridian
@@ -178,10 +178,10 @@ pub(crate) async fn run(args: ImportArgs, server: &Server) -> Result<(), CliErro
         }
         // A table that is refused as a whole needs only its error.
         false if has_tables && ledger.lines == 0 && stop.is_some() => String::new(),
-        false => summary.text(&findings.text("refused")),
+        false => summary.text(&findings.text("rejected")),
     })?;
     output::say(&overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
-    findings.outcome(write::outcome(&ledger, stop, database), "refused")
+    findings.outcome(write::outcome(&ledger, stop, database), "rejected")
 }
 
 /// Plans the import, checks its tables, and creates the databases and policies that export files name.

@@ -60,10 +60,10 @@ The file is TOML:
   lead = [\"seoul\", \"tokyo\"]                          # regions of the leaders, the best first
   apart = [\"zone\", \"provider\"]                       # no two replicas of a shard share one
 
-Refused if the nodes cannot fulfil the rules. When they change, replicas move while writes and reads
-go on. On a terminal, it asks before it removes replicas. `default` is the placement of databases
-that name none, and `catalogue` is that of the catalogue's voters. A cluster that began on one
-machine gets further replicas by `voters = 3` for `default`.
+Rejected if the nodes cannot satisfy the rules. When they change, replicas move while reads and
+writes continue. On a terminal, it prompts before it removes replicas. `default` is the placement of
+databases that name none, and `catalogue` is that of the catalogue's voters. A cluster that began on
+one machine gets further replicas by `voters = 3` for `default`.
 
 A resize moves no data: new shards take the points from a certain time on, and the old ones keep the
 earlier points until they expire. The command returns once that time is published. Until then,
@@ -77,10 +77,10 @@ Examples:
 struct Apply {
     /// The file; - is stdin
     file: PathBuf,
-    /// For a resize: time until the new shards take the points, at least 1s [default: 10m]
+    /// For a resize: delay until the new shards accept points, at least 1s [default: 10m]
     #[arg(long, value_name = "SPAN", value_parser = start_in)]
     start_in: Option<Duration>,
-    /// For a resize: longest delay beyond --start-in, by points with future timestamps or the last border
+    /// For a resize: maximum delay beyond --start-in caused by future timestamps or the last border
     #[arg(long, value_name = "SPAN", default_value = "2d", value_parser = crate::positive_duration)]
     max_delay: Duration,
     #[command(flatten)]
@@ -100,7 +100,7 @@ fn start_in(text: &str) -> Result<Duration, String> {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian placement list --json")]
 struct List {
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -195,13 +195,13 @@ fn check_delay(
     if !args.confirmation.dry_run {
         return Err(CliError::with_help(Failure::new(Code::BadRequest, problem), remedy));
     }
-    output::say(&format!("warning: this would be refused: {problem}; {remedy}"));
+    output::say(&format!("warning: this would be rejected: {problem}; {remedy}"));
     Ok(())
 }
 
 fn about_placement(failure: Failure) -> CliError {
     match failure.code {
-        Code::Unknown => CliError::with_help(failure, "run it again: it changes nothing twice"),
+        Code::Unknown => CliError::with_help(failure, "run it again: it is safe to repeat"),
         Code::BadRequest | Code::OverLimit => {
             CliError::with_help(failure, "see `meridian placement apply --help` and `meridian cluster nodes`")
         }

@@ -46,7 +46,7 @@ pub struct Args {
     db: Option<String>,
     #[command(flatten)]
     text: Text,
-    /// Fields to show; all where none is named
+    /// Fields to show; all by default
     #[arg(long, value_name = "FIELD,…", value_delimiter = ',')]
     fields: Vec<String>,
     /// A condition on a tag, or on the value of a field, or several joined by `and`; all must hold
@@ -63,7 +63,7 @@ pub struct Args {
     desc: bool,
     #[command(flatten)]
     limits: RowLimits,
-    /// Let nearby replicas answer that are at most this far behind, such as 5s [default: ask the leaders]
+    /// Allow reads from nearby replicas that lag by at most this duration, such as 5s [default: leaders only]
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = parse_duration)]
     max_staleness: Option<Duration>,
     /// Format of the rows
@@ -97,22 +97,22 @@ const TIME_ARGUMENTS: [&str; 4] = ["start", "end", "every", "time_zone"];
 /// A query as text, in place of the other arguments.
 #[derive(Debug, clap::Args)]
 struct Text {
-    /// A statement in SQL, in place of a measurement
+    /// A statement in SQL, instead of a measurement
     #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
     #[arg(allow_hyphen_values = true, conflicts_with_all = ["flux", "influxql", "promql"])]
     sql: Option<String>,
-    /// A query in Flux, in place of a measurement
+    /// A query in Flux, instead of a measurement
     #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
     #[arg(conflicts_with = "influxql")]
     flux: Option<String>,
-    /// Statements in InfluxQL, in place of a measurement
+    /// Statements in InfluxQL, instead of a measurement
     #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
     influxql: Option<String>,
-    /// A query in PromQL, in place of a measurement; --start and --every make it a range query
+    /// A query in PromQL, instead of a measurement; --start and --every make it a range query
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = ["flux", "influxql"])]
     promql: Option<String>,
-    /// Show what runs where, in place of the answer; for --sql, --flux, --influxql and --promql
+    /// Show the query plan instead of the result; for --sql, --flux, --influxql and --promql
     #[arg(long, conflicts_with = "measurement")]
     explain: bool,
 }
@@ -120,10 +120,10 @@ struct Text {
 /// The time range of a query.
 #[derive(Debug, clap::Args)]
 struct Span {
-    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: Option<String>,
-    /// First instant that is no longer wanted; for --promql the last one that is
+    /// End of the range (exclusive; inclusive for --promql)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     end: Option<String>,
 }
@@ -134,16 +134,16 @@ struct Windows {
     /// Aggregates to compute for each field
     #[arg(long = "agg", value_name = "AGG,…", value_delimiter = ',', value_enum)]
     aggregates: Vec<Aggregate>,
-    /// Length of a window, such as 10m, 1d or 1mo; one window over all where it is not given
+    /// Window length, such as 10m, 1d or 1mo; by default one window covers the whole range
     #[arg(long, value_name = "SPAN", requires = "computed", value_parser = parse_every)]
     every: Option<WindowLength>,
     /// Time zone in which times are shown and windows begin, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     time_zone: Option<String>,
-    /// Show windows without rows, too; needs --start
+    /// Include empty windows; requires --start
     #[arg(long, requires = "every", requires = "start")]
     with_empty: bool,
-    /// Shift of the windows from midnight UTC, such as -9h for days in Seoul
+    /// Window offset from midnight UTC, such as -9h for days in Seoul
     #[arg(
         long,
         value_name = "SPAN",
@@ -153,7 +153,7 @@ struct Windows {
         value_parser = parse_offset
     )]
     offset: i64,
-    /// Tags that tell groups apart; each group is aggregated by itself
+    /// Tags to group by; each group is aggregated separately
     #[arg(long, value_name = "TAG,…", value_delimiter = ',')]
     group_by: Vec<String>,
 }
@@ -161,10 +161,10 @@ struct Windows {
 /// Limits on the rows of an answer.
 #[derive(Debug, clap::Args)]
 struct RowLimits {
-    /// Rows of each group, or of all where there are no groups
+    /// Maximum rows per group, or in total if there are no groups
     #[arg(long, value_name = "ROWS")]
     group_limit: Option<u64>,
-    /// Rows of the whole answer
+    /// Maximum rows in total
     #[arg(long, value_name = "ROWS")]
     limit: Option<u64>,
 }
@@ -181,7 +181,7 @@ fn parse_every(text: &str) -> Result<WindowLength, String> {
     for (unit, months) in [("mo", 1), ("y", 12)] {
         if let Some(count) = text.strip_suffix(unit).and_then(|count| count.parse::<u32>().ok()) {
             let months = count.checked_mul(months).filter(|months| *months > 0);
-            return months.map(WindowLength::Months).ok_or_else(|| "a window must be longer than nothing".to_owned());
+            return months.map(WindowLength::Months).ok_or_else(|| "a window must be longer than 0s".to_owned());
         }
     }
     crate::positive_duration(text).map(|span| WindowLength::Nanos(span.nanos())).map_err(|error| error.to_string())
@@ -200,29 +200,28 @@ enum Aggregate {
 
 const AFTER_HELP: &str = "\
 Conditions on tags: host=a, host!=a, host=~a.*, host!~a.* (a regex matches the whole value; a tag
-that is missing is empty). Conditions on values of fields: usage>90, usage>=90, usage<90,
-usage<=90, up==true, state<>idle (a row that has no value of the field is left out). Several are
-joined by `and`. Blanks around names and values do not count; a value with operators, `and` or
-`or` in it, or text that looks like a number, stands in double quotes: 'city=\"Rio and Rome\"'.
-Put conditions in single quotes, so that the shell leaves them alone.
+that is missing is empty). Conditions on values of fields: usage>90, usage>=90, usage<90, usage<=90,
+up==true, state<>idle (a row that has no value of the field is left out). Several are joined by
+`and`. Spaces around names and values are ignored; a value with operators, `and` or `or` in it, or
+text that looks like a number, must be in double quotes: 'city=\"Rio and Rome\"'. Put conditions in
+single quotes, so that the shell leaves them alone.
 
-Ranges hold their start and not their end. Windows are labelled by their start; empty ones are left
-out.
+Ranges include their start and exclude their end. Windows are labelled by their start; empty ones
+are left out.
 
 With --function, rows are steps in time: the starts of the windows, up to now if no --end is given.
-A step sees what the --period before it holds, up to its own time. Functions mean what they mean in
-PromQL; newest is a plain selector, deriv the slope of a line through the values. Of a group's
-results, --agg makes one row; --top, --bottom, --quantile and --count-values are there, too.
+Each step covers the preceding --period, up to its own time. Functions behave as in PromQL; newest
+is a plain selector, deriv the slope of a line through the values. --agg combines a group's results
+into one row; see also --top, --bottom, --quantile and --count-values.
 
 --promql is evaluated at --end, or now. With --start and --every, it is evaluated at each step from
 --start up to and including that time. There is one row for each series and step.
 
 Columns are time, tags, values. There is no time where one window has no start. A value that is
-missing is empty, and null in json. Floats that are no numbers are NaN, +Inf and -Inf, in json as
-strings. A tag that is called like a value or `time` is shown as tag:NAME, a field that is called
-`time` as field:time.
-  table      for people, in pages of 1,000 rows
-  json       one object a line, exact numbers
+missing is empty, and null in json. Non-finite floats are NaN, +Inf and -Inf, in json as strings. A
+tag with the name of a value or `time` is shown as tag:NAME, and a field named `time` as field:time.
+  table      human-readable, in pages of 1,000 rows
+  json       one object per line, exact numbers
   csv        with a header; tags are those of the first 10,000 rows, a later one is an error
   excel-csv  the same with a byte order mark, and ' before text that could run as a formula
 
@@ -300,7 +299,7 @@ struct Answer<'a> {
 impl Answer<'_> {
     async fn part(&mut self, db: &str) -> Result<v1::QueryReply, CliError> {
         let next = self.server.ask(self.stream.message()).await.map_err(|failure| self.broken(failure, db))?;
-        let cut = || Failure::new(Code::Unreachable, "the answer broke off before its end");
+        let cut = || Failure::new(Code::Unreachable, "the response was truncated");
         next.ok_or_else(|| self.broken(cut(), db))
     }
 

@@ -14,18 +14,18 @@ const TEXT_CHARS_MAX: usize = 120;
 /// List the slow and failed queries of all routers
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A query is slow from the router's slow_query_threshold on, which is 1s by default. Each router keeps
-its last 1,000 slow queries and 1,000 failed ones until it restarts. A token sees the queries of the
-databases that it may read.
+A query is slow if it takes at least the router's slow_query_threshold, 1s by default. Each router
+keeps its last 1,000 slow queries and 1,000 failed ones until it restarts. A token sees the queries
+of the databases that it may read.
 
 Examples:
   meridian query-log --slowest 20
   meridian query-log --failed --db metrics --since -12h --json")]
 pub struct Args {
-    /// List so many of the slowest queries
+    /// List this many of the slowest queries
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     slowest: Option<u32>,
-    /// List so many of the latest queries [default: 50]
+    /// List this many of the most recent queries [default: 50]
     #[arg(long, conflicts_with = "slowest", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     last: Option<u32>,
     /// Only those that failed or were cancelled
@@ -40,7 +40,7 @@ pub struct Args {
     /// Only those that began before this time
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     until: Option<String>,
-    /// One JSON object a line, with the whole text, the error, the client and the trace
+    /// One JSON object per line, with the whole text, the error, the client and the trace
     #[arg(long)]
     json: bool,
 }

@@ -54,16 +54,16 @@ struct Load {
     /// Store each file under its path as it is given, with the folders
     #[arg(long, conflicts_with = "name")]
     full_names: bool,
-    /// Time between two evaluations, for groups that name no `interval`
+    /// Evaluation interval for groups that set no `interval`
     #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = crate::positive_duration)]
     interval: Duration,
-    /// Time that an evaluation waits for late samples, for groups that name no `query_offset`
+    /// Time to wait for late samples, for groups that set no `query_offset`
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = parse_duration)]
     query_offset: Duration,
     /// A label for the alerts that are sent, as in Prometheus' `external_labels`; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = crate::label)]
     external_label: Vec<(String, String)>,
-    /// Check the files, say what would change, and change nothing
+    /// Check the files and show what would change, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -75,7 +75,7 @@ struct List {
     /// Only the rules of this database
     #[arg(long)]
     db: Option<String>,
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -121,7 +121,9 @@ async fn load(args: Load, server: &Server) -> Result<(), CliError> {
     };
     let reply = server.change(server.prometheus().await?.load_rules(request), server.deadline()).await;
     let reply = reply.map_err(|failure| match failure.code {
-        Code::BadRequest => CliError::with_help(failure, "no file was loaded: correct that, and run the command again"),
+        Code::BadRequest => {
+            CliError::with_help(failure, "no file was loaded: fix the error, and run the command again")
+        }
         _ => about_database(failure, &args.db),
     })?;
     reply.get_ref().files.iter().for_each(|file| output::say(&describe(file)));
@@ -147,7 +149,7 @@ fn read_all(
         let is_stdin = path.as_os_str() == "-";
         let own = if *full_names { Some(path.as_os_str()) } else { path.file_name() };
         let name = name.clone().or_else(|| own.filter(|_| !is_stdin).map(|own| own.to_string_lossy().into_owned()));
-        let name = name.ok_or_else(|| CliError::usage("the rules have no file name", "give one by --name NAME"))?;
+        let name = name.ok_or_else(|| CliError::usage("the rules have no file name", "give one with --name NAME"))?;
         let text = read(disk, path)?;
         // The command before it in a pipe may have failed, which must not remove all alerts.
         if is_stdin && text.trim().is_empty() {

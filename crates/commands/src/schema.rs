@@ -16,11 +16,11 @@ use crate::terminal::table;
 /// Measurements whose first row is looked up at the same time.
 const ASKED_MAX: usize = 8;
 
-/// Show the measurements of a database with their fields, types and tags, and since when there are rows
+/// Show a database's measurements with their fields, types, tags and earliest time
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each row is one tag or one field. A field keeps the type of its first value; `meridian db alter`
-makes integers floats.
+converts integers to floats.
 
 Examples:
   meridian schema --db metrics
@@ -28,10 +28,10 @@ Examples:
 pub struct Args {
     /// Measurement to show [default: all]
     measurement: Option<String>,
-    /// Database to look into
+    /// Database to inspect
     #[arg(long, value_name = "NAME")]
     db: String,
-    /// One JSON object a measurement and line
+    /// One JSON object per measurement, one per line
     #[arg(long)]
     json: bool,
 }

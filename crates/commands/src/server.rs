@@ -178,9 +178,8 @@ impl Server {
         if let Some(addresses) = address::addresses(&self.address).ok().filter(|list| !list.is_empty()) {
             return Ok(addresses);
         }
-        let failure = Failure::new(Code::Unreachable, format!("--server {:?} is not HOST:PORT", self.address));
-        let help = "write it without http:// and with the gRPC port: 7171 for a router, 7172 for `cluster init`";
-        Err(CliError::with_help(failure, help))
+        let help = "omit http:// and use the gRPC port: 7171 for a router, 7172 for `cluster init`";
+        Err(CliError::usage(format!("--server {:?} is not HOST:PORT", self.address), help))
     }
 
     /// Returns the deadline of a call that is made now.
@@ -246,7 +245,7 @@ pub(crate) fn about_shard(failure: Failure) -> CliError {
     match failure.code {
         Code::NoGroup => CliError::with_help(failure, "see `meridian shard list`"),
         Code::NotReady | Code::NoLeader | Code::Unreachable | Code::Unknown => {
-            CliError::with_help(failure, "see `meridian shard list`, and run it again: it changes nothing twice")
+            CliError::with_help(failure, "see `meridian shard list`, and run it again: it is safe to repeat")
         }
         _ => failure.into(),
     }

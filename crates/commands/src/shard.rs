@@ -31,18 +31,18 @@ enum Command {
     Move(MoveArgs),
 }
 
-/// List the shards: leader, replicas, and what is in them
+/// List the shards: leader, replicas and contents
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each row is one shard. A replica that lags says by how many entries of its leader's log; one that
-does not answer is unreachable, and that is no error of this command. After a resize, each
+Each row is one shard. A lagging replica shows how many log entries it is behind its leader; one
+that does not respond is shown as unreachable, which does not fail the command. After a resize, each
 shard has the range of data time that it owns; a `pending` one waits for its resize to be published.
 
 Examples:
   meridian shard list
   meridian shard list --json")]
 struct ListArgs {
-    /// One JSON object a line, with every replica's numbers
+    /// One JSON object per line, with every replica's numbers
     #[arg(long)]
     json: bool,
 }
@@ -50,10 +50,10 @@ struct ListArgs {
 /// Make a node the leader of a shard
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The node must have a replica of the shard that is nearly up to date. Writes to the shard wait for
-the moment of the change. The command ends when the node leads; if it leads already nothing
-changes. After half a minute or more the shard goes home to the node that the cluster prefers; to
-keep leaders away from a node, use `meridian cluster drain`.
+The node must have a replica of the shard that is nearly up to date. Writes to the shard pause
+briefly during the transfer. The command returns once the node is the leader; if it already is,
+nothing changes. After 30 seconds or more, leadership moves back to the node that the cluster
+prefers; to keep leaders away from a node, use `meridian cluster drain`.
 
 Examples:
   meridian shard transfer-leader s3 --to n2
@@ -62,7 +62,7 @@ struct TransferArgs {
     /// The shard, as `meridian shard list` names it
     #[arg(value_parser = shard)]
     shard: ShardId,
-    /// The node that is to lead
+    /// Node to transfer leadership to
     #[arg(long, value_name = "NODE")]
     to: NodeName,
     /// Print the outcome as one JSON object
@@ -70,12 +70,12 @@ struct TransferArgs {
     json: bool,
 }
 
-/// Move a copy of a shard to another node
+/// Move a replica of a shard to another node
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The new copy gets the data first, and then takes the place of the old one, whose files are removed.
-Writes and reads go on. The command ends when the move has begun: `meridian cluster moves` shows how
-far it is, and can cancel it.
+The new replica receives the data first, and then replaces the old one, whose files are removed.
+Reads and writes continue. The command returns once the move has started: `meridian cluster moves`
+shows its progress, and can cancel it.
 
 Examples:
   meridian shard move s3 --from n2 --to n5
@@ -84,13 +84,13 @@ struct MoveArgs {
     /// The shard, as `meridian shard list` names it
     #[arg(value_parser = shard)]
     shard: ShardId,
-    /// The node that has a copy
+    /// Node to move the replica from
     #[arg(long, value_name = "NODE")]
     from: NodeName,
-    /// The node that is to have one in its place
+    /// Node to move the replica to
     #[arg(long, value_name = "NODE")]
     to: NodeName,
-    /// Say if the copy can move, and change nothing
+    /// Check whether the replica can move, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Print the move as one JSON object
@@ -132,7 +132,7 @@ async fn move_copy(args: &MoveArgs, server: &Server) -> Result<(), CliError> {
     if args.dry_run {
         let status = ask_status(server).await?;
         status.check_move(args.shard, from, to).map_err(about_shard)?;
-        output::say(&format!("{} can go from {from} to {to}", args.shard));
+        output::say(&format!("{} can move from {from} to {to}", args.shard));
         return Ok(());
     }
     let mut admin = server.admin().await?;

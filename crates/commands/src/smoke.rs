@@ -37,7 +37,7 @@ Examples:
   meridian smoke --server router-1:7171
   meridian smoke --quick 127.0.0.1:8086 --timeout 2s")]
 pub struct Args {
-    /// Only ask whether this router or node is ready, at its HTTP address, in place of --server
+    /// Only check whether the router or node at this HTTP address is ready, instead of using --server
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "json")]
     quick: Option<String>,
     /// One JSON object
@@ -142,12 +142,12 @@ async fn wait_until_healthy(server: &Server) -> Result<String, Failure> {
     loop {
         let status = match ask_status(server).await.map_err(into_failure) {
             Ok(status) if status.health().is_healthy() => {
-                return Ok(format!("{}: every copy is there", counted(status.groups().len() as u64, "group")));
+                return Ok(format!("{}: all replicas are up", counted(status.groups().len() as u64, "group")));
             }
             other => other,
         };
         if server.env.clock.now() >= by {
-            return Err(Failure::new(Code::NotReady, status?.verdict()));
+            return Err(Failure::new(Code::NotReady, status?.headline()));
         }
         server.env.clock.sleep(ASK_EVERY).await;
     }
@@ -217,7 +217,7 @@ impl<'a> Trial<'a> {
         if found == written {
             return Ok("the same rows".into());
         }
-        let message = format!("{written:?} were written as count and sum, and {found:?} are read");
+        let message = format!("wrote count and sum {written:?}, but read {found:?}");
         Err(Failure::new(Code::Internal, message))
     }
 
@@ -269,14 +269,14 @@ impl<'a> Trial<'a> {
                 match value {
                     Value::U64(count) => found.0 += count,
                     Value::I64(sum) => found.1 += sum,
-                    other => return Err(Failure::new(Code::Internal, format!("{other:?} is no count and no sum"))),
+                    other => return Err(Failure::new(Code::Internal, format!("{other:?} is not a count and a sum"))),
                 }
             }
             if part.end.is_some() {
                 return Ok(found);
             }
         }
-        Err(Failure::new(Code::Unreachable, "the answer broke off before its end"))
+        Err(Failure::new(Code::Unreachable, "the response was truncated"))
     }
 }
 
@@ -294,12 +294,12 @@ mod tests {
     #[test]
     fn each_check_is_one_row_and_the_first_failure_decides() {
         let check = |name, is_ok, says: &str| Check { name, is_ok, ms: 12, says: says.into() };
-        let checks = vec![check("groups", true, "9 groups: every copy is there"), check("create", false, "no answer")];
+        let checks = vec![check("groups", true, "9 groups: all replicas are up"), check("create", false, "no answer")];
         let report = Report { checks, failed: Some(Failure::new(Code::Unknown, "no answer")) };
         assert_eq!(
             report.table(),
             "check   result  ms  says\n\
-             groups  ok      12  9 groups: every copy is there\n\
+             groups  ok      12  9 groups: all replicas are up\n\
              create  failed  12  no answer\n"
         );
         let json: serde_json::Value = serde_json::from_str(&report.json()).expect("JSON");

@@ -29,7 +29,7 @@ An admin sees all tasks, and any other token those that it has created.
 Example:
   meridian task list --json")]
 struct List {
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }

@@ -62,7 +62,7 @@ struct Create {
     /// Allow everything
     #[arg(long, group = "roles", conflicts_with_all = ["read", "write", "delete", "backup", "monitor"])]
     admin: bool,
-    /// Time after which the token is refused [default: never]
+    /// Time until the token expires [default: never]
     #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
     expires: Option<Duration>,
     /// Adopt the secret in this file, such as one that clients of InfluxDB have, and print nothing
@@ -103,7 +103,7 @@ struct Alter {
     #[arg(long, group = "changes", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     admin: Option<bool>,
-    /// Time from now after which the token is refused, or `never`
+    /// Time from now until the token expires, or `never`
     #[arg(long, group = "changes", value_name = "SPAN", value_parser = lifetime)]
     expires: Option<Duration>,
 }
@@ -112,12 +112,12 @@ struct Alter {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian token list --json")]
 struct List {
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
 
-/// Revoke a token; every router refuses it within 10 seconds
+/// Revoke a token; every router rejects it within 10 seconds
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian token revoke agent")]
 struct Revoke {
@@ -214,9 +214,11 @@ async fn warn_of_unknown_databases(names: &BTreeSet<String>, server: &Server) {
     for name in names.iter().filter(|name| *name != ALL_DATABASES && !policies.0.contains_key(*name)) {
         output::say(&match policies.owner_of(name) {
             owner if owner != name => {
-                format!("warning: {name:?} is a retention policy, and roles hold for whole databases: name {owner:?}")
+                format!("warning: {name:?} is a retention policy, and roles apply to whole databases: name {owner:?}")
             }
-            _ => format!("warning: there is no database {name:?}: the role holds for any that gets this name"),
+            _ => {
+                format!("warning: there is no database {name:?}: the role applies to any future database of this name")
+            }
         });
     }
 }

@@ -40,11 +40,11 @@ pub(crate) const BATCH_LINES_DEFAULT: u32 = 5_000;
 /// Line protocol: `measurement[,tag=value…] field=value[,field=value…] [timestamp]`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Good lines are stored, bad ones are named on stderr with their number and reason; the exit code is
-9 if part was refused and 3 if all was. Lines without a timestamp get the time at which they are
-sent, one instant a request. What may not have arrived is sent again, and stored once. Of two
-values for one field and instant the later line wins. Gzip and zstd are unpacked. Lines from a pipe
-are sent within half a second.
+Valid lines are stored; invalid ones are listed on stderr with their line number and reason. The
+exit code is 9 if some lines were rejected and 3 if all were. Lines without a timestamp get the time
+at which they are sent, one timestamp per request. Requests that may not have arrived are retried
+and stored only once. The later line wins if two have the same series, field and timestamp. Gzip and
+zstd are decompressed. Lines from a pipe are sent within half a second.
 
 Examples:
   echo 'cpu,host=a usage=0.5' | meridian write --db metrics
@@ -104,8 +104,8 @@ fn named(settled: &BatchOutcome) -> String {
     let refused = settled.refused.iter();
     let mut text: String = refused.map(|(number, reason)| format!("line {number}: {reason}\n")).collect();
     if settled.unnamed > 0 {
-        let more = output::counted(settled.unnamed, "line");
-        text += &format!("and {more} more of the same request refused\n");
+        let more = output::counted(settled.unnamed, "more line");
+        text += &format!("and {more} rejected in the same request\n");
     }
     text
 }

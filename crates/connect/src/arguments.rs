@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
     /// Pipeline files in TOML, each with one source and one target
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Print the first N rows of each pipeline, and store and acknowledge nothing
+    /// Print the first N rows of each pipeline, without storing or acknowledging anything
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) dry_run: Option<u64>,
     /// Folder for the positions of pipelines that read the change feed
@@ -37,16 +37,16 @@ pub(crate) struct Arguments {
     /// Connect with TLS, and trust the CAs of the system
     #[arg(long)]
     tls: bool,
-    /// Connect with TLS, show the certificate in this folder, and trust its ca.crt
+    /// Connect with TLS, present the certificate in this folder, and trust its ca.crt
     #[arg(long, env = "MERIDIAN_CERTS", hide_env_values = true, value_name = "DIR")]
     certs: Option<String>,
-    /// File with the token to send; without it, the variable MERIDIAN_TOKEN has the token itself
+    /// File containing the token; by default the token is read from MERIDIAN_TOKEN
     #[arg(long, env = "MERIDIAN_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
     token_file: Option<String>,
     /// Filter for the log on stderr, such as `warn` or `info,rejected=off`
     #[arg(long, env = "RUST_LOG", hide_env_values = true, value_name = "FILTER", default_value = "info")]
     log: String,
-    /// Format of the log: lines for people, or one JSON object a line
+    /// Log format: human-readable lines, or one JSON object per line
     #[arg(long, env = "MERIDIAN_LOG_FORMAT", hide_env_values = true, value_name = "FORMAT")]
     #[arg(default_value = "text", value_parser = ["text", "json"])]
     log_format: String,
@@ -78,7 +78,7 @@ impl Arguments {
         let (origin, secret) = match (given(&self.token_file), std::env::var_os(TOKEN_VARIABLE)) {
             // The error would quote the secret.
             (Some(file), _) if file.starts_with("mrd_") && !Path::new(file).exists() => {
-                return Err("--token-file: a token is given in place of the name of its file".to_owned());
+                return Err("--token-file: expected a file name, but got a token".to_owned());
             }
             (Some(file), _) => (file, real::read_text(file.as_ref()).map_err(|error| format!("token file {error}"))?),
             (None, Some(text)) if !text.is_empty() => (TOKEN_VARIABLE, text.to_string_lossy().into_owned()),

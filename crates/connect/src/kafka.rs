@@ -79,6 +79,6 @@ pub(crate) fn topic_name(name: &str) -> Result<String, String> {
     let is_legal = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     match is_legal && name.len() <= 249 && !matches!(name, "." | "..") {
         true => Ok(name.to_owned()),
-        false => Err(format!("{name:?} is no Kafka topic: use up to 249 letters, digits, '.', '_' and '-'")),
+        false => Err(format!("invalid Kafka topic {name:?}: use up to 249 letters, digits, '.', '_' and '-'")),
     }
 }

@@ -162,7 +162,7 @@ impl<'a> Section<'a> {
         self.parsed(key, |text| {
             let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)).map(|(_, value)| *value);
             let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-            found.ok_or_else(|| format!("{text:?} is none of {}", words.join(", ")))
+            found.ok_or_else(|| format!("{text:?} is not one of {}", words.join(", ")))
         })
     }
 
@@ -178,7 +178,7 @@ impl<'a> Section<'a> {
     /// Returns the secret in the file `NAME_file` or in the environment variable `NAME_env`. Refuses the key `NAME`.
     pub(crate) fn secret(&mut self, name: &str) -> Option<Password> {
         let (file_key, variable_key) = (format!("{name}_file"), format!("{name}_env"));
-        self.forbid(name, format!("a pipeline file holds no secret: use {file_key} or {variable_key}"));
+        self.forbid(name, format!("a pipeline file must not contain secrets: use {file_key} or {variable_key}"));
         if self.has(&file_key) && self.has(&variable_key) {
             self.refuse(&variable_key, format!("{file_key} is given too: keep one of them"));
         }

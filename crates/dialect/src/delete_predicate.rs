@@ -65,7 +65,7 @@ pub enum PredicateError {
         text: String,
     },
     /// `_field` and other names that are not tags.
-    #[error("{0} is not taken: a delete covers rows with all of their fields, and start and stop give its time")]
+    #[error("{0} is not supported: a delete covers rows with all of their fields, and start and stop give its time")]
     NoTag(String),
     /// `_measurement` given twice.
     #[error("_measurement is given twice, and no row has two: send a delete for each")]

@@ -45,10 +45,10 @@ pub struct History {
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// The protobuf is cut off or damaged.
-    #[error("the answer is no valid ReadResponse: {0}")]
+    #[error("the answer is not a valid ReadResponse: {0}")]
     Wire(#[from] WireError),
     /// The JSON is cut off or damaged.
-    #[error("the answer is no valid export: {0}")]
+    #[error("the answer is not a valid export: {0}")]
     Export(String),
     /// Replacing the value could merge series.
     #[error("metric {metric:?} has the label {name:?} already, with the value {value:?}")]

@@ -18,7 +18,7 @@ pub(crate) const OVERHEAD_BYTES_MAX: usize = 18;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LabelError {
     /// A label is no valid message.
-    #[error("a label is no valid protobuf: {0}")]
+    #[error("a label is not valid protobuf: {0}")]
     Wire(#[from] WireError),
     /// The name of the metric is missing or empty.
     #[error("the series has no label {NAME_TAG}: give it a metric name")]
@@ -27,7 +27,7 @@ pub enum LabelError {
     #[error("duplicate label {0:?}: give each name once")]
     Duplicate(String),
     /// More labels than a series may have.
-    #[error("{0} labels, with {NAME_TAG}, are over the limit of {max} a series: drop some", max = limits::TAGS_MAX)]
+    #[error("{0} labels, with {NAME_TAG}, are over the limit of {max} per series: drop some", max = limits::TAGS_MAX)]
     TooMany(usize),
     /// A name or a value that no tag may have.
     #[error("{0}: change or drop that label")]

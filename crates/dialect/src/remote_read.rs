@@ -73,7 +73,7 @@ pub enum ReadRequestError {
     #[error("the read request has {0} bytes, and the limit is {REQUEST_BYTES_MAX}: send fewer or shorter matchers")]
     TooLarge(usize),
     /// The protobuf is cut off or damaged.
-    #[error("the body is no whole protobuf of a ReadRequest: {0}")]
+    #[error("the body is not a valid ReadRequest protobuf: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// The client reads only streamed chunks.
     #[error("STREAMED_XOR_CHUNKS is not supported: add SAMPLES to accepted_response_types")]

@@ -33,7 +33,7 @@ pub enum StoreError {
     #[error("a read waits for bytes of the cold store")]
     Missing(Box<MissingBytes>),
     /// An object of the cold tier is not as it was written. All replicas share it, so none of them is to blame.
-    #[error("object {object} is damaged {why}")]
+    #[error("object {object} is corrupt {why}")]
     DamagedObject {
         /// The object.
         object: ObjectId,
@@ -47,7 +47,7 @@ impl StoreError {
     pub(crate) fn io(what: impl Display, error: &io::Error) -> Self {
         match error.kind() {
             _ if meridian_env::is_full(error) => Self::Full(format!("{what}: {error}")),
-            io::ErrorKind::UnexpectedEof => Self::Damaged(format!("{what}: the file is cut short")),
+            io::ErrorKind::UnexpectedEof => Self::Damaged(format!("{what}: the file is truncated")),
             io::ErrorKind::NotFound => Self::Damaged(format!("{what}: {error}")),
             _ => Self::Io(format!("{what}: {error}")),
         }

@@ -187,7 +187,7 @@ impl Manifest {
     /// Decodes the bytes of [`Manifest::encode`].
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let damaged = |what: &str| StoreError::Damaged(format!("the manifest {what}"));
-        let (header, body) = bytes.split_at_checked(HEADER_BYTES).ok_or_else(|| damaged("is cut short"))?;
+        let (header, body) = bytes.split_at_checked(HEADER_BYTES).ok_or_else(|| damaged("is truncated"))?;
         if header[..4] != MAGIC {
             return Err(damaged("does not begin like one"));
         }

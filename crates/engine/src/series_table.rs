@@ -98,7 +98,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path, record: &SeriesTableRecord) -> 
     if bytes.len() as u64 != record.bytes || xxh3_128(&bytes) != record.hash {
         return Err(damaged("is not the file that the manifest names"));
     }
-    decode(&bytes, record.file).ok_or_else(|| damaged("is no series table"))
+    decode(&bytes, record.file).ok_or_else(|| damaged("is not a series table"))
 }
 
 /// Decodes file number `file`. Returns `None` if the bytes are not this file.

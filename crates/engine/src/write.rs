@@ -33,7 +33,7 @@ pub struct Written {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WriteRefused {
     /// The database was dropped.
-    #[error("database {database} is dropped and takes no more points: create it again, which gives it a new id")]
+    #[error("database {database} was dropped and accepts no more points: create it again, which gives it a new id")]
     DatabaseDropped {
         /// The dropped database.
         database: DatabaseId,
@@ -41,7 +41,7 @@ pub enum WriteRefused {
     /// The frame names a series by a number that belongs to another series here, or to none. Or a shared table has a
     /// value for which there is no column yet.
     #[error(
-        "series number {number}, or one behind it, is not of the series of measurement {measurement:?} that the frame \
+        "series number {number}, or a later one, is not of the series of measurement {measurement:?} that the frame \
          means: send the frame again with series keys"
     )]
     SendKeys {

@@ -84,7 +84,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
 
     /// Returns the space of the file system of `path`.
     fn space(&self, path: &Path) -> io::Result<VolumeSpace> {
-        let text = format!("nobody knows how much is free at {}", path.display());
+        let text = format!("the free space at {} is unknown", path.display());
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 

@@ -136,7 +136,7 @@ async fn negotiate_postgres(conn: &mut Conn, has_tls: bool) -> io::Result<[u8; 8
     loop {
         conn.read_exact(&mut first).await?;
         if has_agreed && first[0] != TLS_HANDSHAKE {
-            return Err(io::Error::other("the caller has asked for TLS, and goes on without"));
+            return Err(io::Error::other("the caller has asked for TLS, and continues without it"));
         }
         if ![POSTGRES_TLS_REQUEST, POSTGRES_GSS_REQUEST].contains(&first) {
             return Ok(first);

@@ -122,7 +122,7 @@ impl NodeChannel {
             connected
         };
         let opening = self.0.tasks.spawn(opening);
-        let stopped = |_| Err(Arc::new(io::Error::other("this process is about to stop")));
+        let stopped = |_| Err(Arc::new(io::Error::other("this process is shutting down")));
         opening.map(move |opened| opened.unwrap_or_else(stopped)).boxed().shared()
     }
 

@@ -20,7 +20,7 @@ pub enum SecretError {
     #[error("the token has {0} bytes, over the limit of {SECRET_BYTES_MAX}")]
     Long(usize),
     /// The text could not be sent in every way. Clients of InfluxDB send `USER:SECRET`.
-    #[error("character {0} of the token is not allowed: use one line of ASCII, without blanks and colons")]
+    #[error("character {0} of the token is not allowed: use one line of ASCII, without spaces and colons")]
     Character(usize),
 }
 

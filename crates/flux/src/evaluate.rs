@@ -201,7 +201,7 @@ impl<'g> Machine<'g> {
                     return Err(Fault::at(part.at, "this has no value, so it cannot be part of a string"));
                 }
                 Value::Scalar(value) => text.push_str(&library::text_of(&value)),
-                other => return Err(Fault::at(part.at, format!("a {} is no text", other.type_name()))),
+                other => return Err(Fault::at(part.at, format!("a {} is not a string", other.type_name()))),
             }
             check_string(text.len())?;
         }
@@ -330,7 +330,7 @@ impl<'g> Machine<'g> {
 
 /// Returns the error for a name that means nothing.
 pub(crate) fn unknown(name: &str) -> Fault {
-    Fault::new(format!("{name:?} is not known here: functions are listed in docs/reference/flux.md"))
+    Fault::new(format!("{name:?} is not defined: functions are listed in docs/reference/flux.md"))
 }
 
 /// Returns the error for a name that a package does not have.

@@ -230,7 +230,7 @@ pub(crate) fn keys_beside(name: &str, column: &str, table: &Table) -> Result<Vec
     match table.key_value(column) {
         None => Ok(table.key_columns()),
         Some(_) => Err(Fault::new(format!(
-            "{name}() cannot replace column {column:?}, which tells the tables apart: add |> group() before it"
+            "{name}() cannot replace column {column:?}, which is in the group key: add |> group() before it"
         ))),
     }
 }

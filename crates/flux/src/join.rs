@@ -160,8 +160,8 @@ impl JoinStream {
     fn join_older(&mut self, has_more: [bool; 2]) -> Result<()> {
         let Some(until) = (0..2).filter(|at| has_more[*at]).map(|at| self.sides[at].newest).min().flatten() else {
             return Err(Fault::limit(format!(
-                "both inputs have over {} MiB of rows that may match, and these do not ascend by _time: add the \
-                 columns that tell the tables apart to \"on\", or aggregate first",
+                "both inputs have over {} MiB of rows that may match, and these do not ascend by _time: add the group \
+                 key columns to \"on\", or aggregate first",
                 ASCENDING_BYTES_MIN >> 20
             )));
         };

@@ -46,7 +46,7 @@ fn bool(value: bool) -> Value {
 fn unsuited(operator: Operator, left: &str, right: &str) -> Fault {
     let numbers = ["int", "uint", "float"];
     let hint = match numbers.contains(&left) && numbers.contains(&right) {
-        true => ": convert one of them, as in float(v: x), or write 2.0 in place of 2",
+        true => ": convert one of them, as in float(v: x), or write 2.0 instead of 2",
         false => "",
     };
     Fault::new(format!("{left} {} {right} is not possible{hint}", operator.sign()))
@@ -142,6 +142,6 @@ mod tests {
         assert_eq!(result(Operator::Or, &none, &yes), "true");
         assert_eq!(result(Operator::Add, &Value::Scalar(Scalar::Int(1)), &none), "");
         let error = apply(Operator::Multiply, &Value::Scalar(Scalar::Float(1.0)), &Value::Scalar(Scalar::Int(2)));
-        assert!(error.expect_err("mixed").message.contains("write 2.0 in place of 2"));
+        assert!(error.expect_err("mixed").message.contains("write 2.0 instead of 2"));
     }
 }

@@ -82,7 +82,7 @@ fn node(json: &Json, depth: usize) -> Result<Expression> {
             Form::Literal(Scalar::UInt(parsed(number())?.parse().map_err(|_| malformed("a number is too large"))?))
         }
         "FloatLiteral" => {
-            Form::Literal(Scalar::Float(parsed(number())?.parse().map_err(|_| malformed("a number is none"))?))
+            Form::Literal(Scalar::Float(parsed(number())?.parse().map_err(|_| malformed("invalid number"))?))
         }
         "DateTimeLiteral" => {
             let time = meridian_types::parse_time(text(json, "value")?, meridian_types::Timestamp::default());

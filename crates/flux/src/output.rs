@@ -137,7 +137,7 @@ fn typed(table: &Table, name: &str, kind: Kind) -> Result<Column> {
     match found(table, name)? {
         column if column.kind == kind || column.kind == Kind::Null => Ok(column.clone()),
         column => Err(Fault::new(format!(
-            "column {name:?} must have the type {kind} to be written, and has {}: convert it by map()",
+            "column {name:?} must have the type {kind} to be written, and has {}: convert it with map()",
             column.kind
         ))),
     }
@@ -158,6 +158,6 @@ fn field_value(value: &Scalar) -> Result<Option<Value>> {
         Scalar::UInt(value) => Some(Value::U64(*value)),
         Scalar::Bool(value) => Some(Value::Bool(*value)),
         Scalar::Text(text) => Some(Value::Str(text.to_string())),
-        Scalar::Span(_) => return Err(Fault::new("a duration cannot be written: convert it by int()")),
+        Scalar::Span(_) => return Err(Fault::new("a duration cannot be written: convert it with int()")),
     })
 }

@@ -251,10 +251,10 @@ impl<'a> Parser<'a> {
             let place = self.at();
             let call = self.postfix()?;
             let Form::Chain(function, mut of_function) = call.form else {
-                return Err(Fault::at(place, "a pipe leads into a call: write parentheses behind the function"));
+                return Err(Fault::at(place, "a pipe leads into a call: write parentheses after the function"));
             };
             let Some(Step::Call(_, arguments)) = of_function.pop() else {
-                return Err(Fault::at(place, "a pipe leads into a call: write parentheses behind the function"));
+                return Err(Fault::at(place, "a pipe leads into a call: write parentheses after the function"));
             };
             let function = match of_function.is_empty() {
                 true => *function,

@@ -132,7 +132,7 @@ impl Source {
         match self.range {
             Some(_) => Ok(()),
             None => Err(Fault::new(format!(
-                "the time of {:?} is not bounded: add |> range(start: -1h) behind from()",
+                "the time of {:?} is not bounded: add |> range(start: -1h) after from()",
                 self.database
             ))),
         }

@@ -113,7 +113,7 @@ impl SourceStream {
         match tags.iter().find(|tag| !self.order.iter().flatten().any(|known| known == *tag)) {
             None => Ok(()),
             Some(tag) => {
-                let text = format!("the first series with the tag {tag:?} was written during the query: ask again");
+                let text = format!("the first series with the tag {tag:?} was written during the query: retry");
                 Err(Fault::with_code(Code::Moved, &text).into())
             }
         }

@@ -126,7 +126,7 @@ impl Lexer<'_> {
             let end = digits + 1 + decimals;
             let number = format!("0{}0", &rest[..end]).parse();
             self.at += end;
-            return number.map(Token::Float).map_err(|_| Fault::new("this is no number"));
+            return number.map(Token::Float).map_err(|_| Fault::new("invalid number"));
         }
         if let Some((span, read)) = Span::parse(rest) {
             self.at += read;
@@ -138,7 +138,7 @@ impl Lexer<'_> {
     }
 
     fn string(&mut self) -> Result<Token> {
-        let open = || Fault::new("this string has no end: close it with a quote");
+        let open = || Fault::new("unterminated string: close it with a quote");
         let (mut pieces, mut text) = (Vec::new(), String::new());
         self.at += 1;
         loop {

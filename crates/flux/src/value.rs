@@ -236,7 +236,7 @@ impl Value {
         match self {
             Self::Scalar(value) => Ok(value),
             Self::Bytes(text) => Ok(Scalar::Text(text)),
-            other => Err(Fault::new(format!("a {} cannot stand here", other.type_name()))),
+            other => Err(Fault::new(format!("a {} is not allowed here", other.type_name()))),
         }
     }
 

@@ -87,7 +87,7 @@ pub(crate) fn take<T: CodecValue>(bytes: &[u8], count: usize) -> Result<(List<T>
 }
 
 fn take_blocks<T: CodecValue>(mut bytes: &[u8], count: usize) -> Result<(Vec<T>, &[u8]), CodecError> {
-    const SHORT: CodecError = CodecError::Malformed("a column is cut short");
+    const SHORT: CodecError = CodecError::Malformed("a column is truncated");
     let mut values = Vec::with_capacity(count);
     while values.len() < count {
         let (head, rest) = bytes.split_first_chunk::<HEAD_BYTES>().ok_or(SHORT)?;

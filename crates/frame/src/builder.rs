@@ -18,7 +18,7 @@ use crate::{SeriesRef, measurement_check, shared_series_check, write};
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PushError {
     /// An invalid name of a measurement or a field.
-    #[error("a {what} name of {bytes} bytes is none: use 1 to {max} bytes without NUL", max = limits::NAME_BYTES_MAX)]
+    #[error("invalid {what} name of {bytes} bytes: use 1 to {max} bytes without NUL", max = limits::NAME_BYTES_MAX)]
     Name {
         /// `measurement` or `field`.
         what: &'static str,

@@ -23,7 +23,7 @@ const FIELD_BYTES_MIN: usize = 2 + 1 + 1 + 1 + 4;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// Too short for a header, or without the magic that every frame begins with.
-    #[error("these {0} bytes do not begin as a frame does")]
+    #[error("these {0} bytes do not start with a frame header")]
     NoFrame(usize),
     /// A version that this program does not know.
     #[error("the frame has version {0}, and this program reads version {VERSION}")]
@@ -37,7 +37,7 @@ pub enum FrameError {
         bytes: usize,
     },
     /// The checksum does not match: the bytes were damaged.
-    #[error("the frame has checksum {seen:#010x}, and its header says {announced:#010x}: it was damaged on its way")]
+    #[error("the frame has checksum {seen:#010x}, and its header says {announced:#010x}: it was corrupted in transit")]
     Checksum {
         /// Checksum in the header.
         announced: u32,
@@ -304,7 +304,7 @@ fn read_field_values(reader: &mut Reader<'_>, rows: usize, held: &mut DecodedSiz
             }
             Presence::from_bitmap(bitmap)
         }
-        _ => return Err(reader.malformed("a field says not which rows have a value")),
+        _ => return Err(reader.malformed("a field does not say which rows have a value")),
     };
     if presence.count == 0 {
         return Err(reader.malformed("a field has no value"));

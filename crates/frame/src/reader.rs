@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
 
     /// The next `len` bytes.
     pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8], FrameError> {
-        let (taken, rest) = self.rest.split_at_checked(len).ok_or_else(|| self.malformed("is cut short"))?;
+        let (taken, rest) = self.rest.split_at_checked(len).ok_or_else(|| self.malformed("is truncated"))?;
         self.rest = rest;
         self.at += len;
         Ok(taken)

@@ -144,7 +144,7 @@ impl DeletePlanner {
     fn check_were_tags(&self, missing: &[String], former: &[String]) -> Result<()> {
         let Some(tag) = missing.iter().find(|tag| !former.contains(tag)) else { return Ok(()) };
         let owner = self.only_measurement().map_or("any of these measurements".to_owned(), |name| format!("{name:?}"));
-        Err(Fault::new(format!("{tag:?} is no tag of {owner}, so nothing was deleted: see SHOW TAG KEYS")))
+        Err(Fault::new(format!("{tag:?} is not a tag of {owner}, so nothing was deleted: see SHOW TAG KEYS")))
     }
 
     /// Returns the name of all targets, if they differ only in their retention policy.

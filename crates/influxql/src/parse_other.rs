@@ -11,7 +11,7 @@ use crate::token::Token;
 
 const NO_USERS: &str = "users and grants are not supported: create tokens with `meridian token create`";
 const NO_SUBSCRIPTIONS: &str = "subscriptions are not supported: read the change feed, as with `meridian changes`";
-const NO_SHARDS: &str = "shards are seen by `meridian cluster status`";
+const NO_SHARDS: &str = "use `meridian cluster status` to list shards";
 
 impl Parser {
     pub(super) fn statement(&mut self) -> Result<Statement> {

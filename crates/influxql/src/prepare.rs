@@ -347,7 +347,7 @@ impl Compiler<'_> {
         let unit = |default: i64| match arguments.get(1) {
             None => Ok(default),
             Some(Expression::Literal(Scalar::Span(span))) if span.nanos > 0 => Ok(span.nanos),
-            Some(_) => Err(Fault::new(format!("second argument to {name} must be a duration above zero"))),
+            Some(_) => Err(Fault::new(format!("second argument to {name} must be a duration greater than zero"))),
         };
         let window = self.select.every.map_or(SECOND, |(every, _)| nominal_nanos(every));
         let only_rising = name.starts_with("non_negative_");
@@ -420,7 +420,7 @@ fn function(name: &str, arguments: &[Expression]) -> Result<Function> {
             let unit = match arguments.get(1) {
                 Some(Expression::Literal(Scalar::Span(span))) if span.nanos > 0 => span.nanos,
                 None => SECOND,
-                Some(_) => return Err(Fault::new("second argument to integral must be a duration above zero")),
+                Some(_) => return Err(Fault::new("second argument to integral must be a duration greater than zero")),
             };
             (Function::Integral(unit), 1..=2)
         }

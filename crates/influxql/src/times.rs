@@ -129,7 +129,7 @@ impl Reader<'_> {
 
     /// Reads RFC 3339, or a date with or without a time of day in the query's zone.
     fn text(&self, text: &str) -> Result<i64> {
-        let bad = || Fault::new(format!("invalid operation: {text:?} is no time: write '2026-01-31T12:00:00Z'"));
+        let bad = || Fault::new(format!("invalid operation: {text:?} is not a time: write '2026-01-31T12:00:00Z'"));
         if let Ok(time) = text.parse::<jiff::Timestamp>() {
             return i64::try_from(time.as_nanosecond()).map_err(|_| bad());
         }

@@ -177,7 +177,7 @@ impl<'a> Lexer<'a> {
                 other => text.push(other),
             }
         }
-        Err(Fault::new("this string has no end: close it with a quote"))
+        Err(Fault::new("unterminated string: close it with a quote"))
     }
 
     fn number(&mut self) -> Result<Token> {
@@ -187,10 +187,7 @@ impl<'a> Lexer<'a> {
             let decimals = rest[digits + 1..].find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len() - digits - 1);
             let end = digits + 1 + decimals;
             self.at += end;
-            return format!("0{}0", &rest[..end])
-                .parse()
-                .map(Token::Float)
-                .map_err(|_| Fault::new("this is no number"));
+            return format!("0{}0", &rest[..end]).parse().map(Token::Float).map_err(|_| Fault::new("invalid number"));
         }
         if let Some((span, read)) = Span::parse(rest) {
             self.at += read;

@@ -72,7 +72,7 @@ impl Reservation {
             let [wanted, others, limit] = [own + more, all - own, bytes_max].map(|bytes| bytes >> 20);
             let text = format!(
                 "the query needs {wanted} MiB or more, others hold {others} MiB, and this router allows {limit} MiB \
-                 (query_memory_bytes): ask again later, or through another"
+                 (query_memory_bytes): retry later, or through another"
             );
             return Err(Fault { code: Code::Overloaded, ..Fault::new(text) });
         }

@@ -123,7 +123,7 @@ pub fn up_to_slash(rest: &str, may_span_lines: bool) -> Result<(String, usize)> 
             other => text.push(other),
         }
     }
-    Err(Fault::new("this pattern has no end: close it with a slash"))
+    Err(Fault::new("unterminated pattern: close it with a slash"))
 }
 
 /// Rewrites a pattern of PromQL for a [`Matcher`], and counts it against a budget. A list stays one, also in the

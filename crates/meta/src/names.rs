@@ -85,7 +85,7 @@ pub enum NameRefusal {
     /// A full restore into a cluster that still keeps this dropped database.
     #[error(
         "the dropped database {0:?} is still kept, and a full restore needs a cluster without databases: remove it \
-         by `meridian db drop --now`, or restore one with --db"
+         with `meridian db drop --now`, or restore one with --db"
     )]
     InTheWay(String),
 }

@@ -248,7 +248,7 @@ impl<'a> Planner<'a> {
         wrong.sort_unstable();
         for (_, shard, from, kept) in wrong {
             if self.stalled.contains(&shard) {
-                let why = "it has no majority: start the nodes that `meridian cluster status` names".into();
+                let why = "it has lost quorum: start the nodes that `meridian cluster status` names".into();
                 self.plan.stuck.push(StuckMove { shard, from, why });
                 continue;
             }
@@ -320,8 +320,8 @@ impl<'a> Planner<'a> {
     /// Says why no node can have a copy.
     fn nowhere(&self, shard: ShardId) -> String {
         match self.placements[&shard] {
-            PLACEMENT_DEFAULT => "no other node is there that has no copy: start another one".into(),
-            name => format!("no other node is there that placement {name} allows: start another one"),
+            PLACEMENT_DEFAULT => "every other node already has a replica: start another node".into(),
+            name => format!("placement {name} allows no other node: start another one"),
         }
     }
 

@@ -196,6 +196,6 @@ impl Catalogue {
                 }
             }
         }
-        unlisted.first().map(|_| "a database is no retention policy")
+        unlisted.first().map(|_| "a database is not a retention policy")
     }
 }

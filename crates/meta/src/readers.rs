@@ -77,7 +77,9 @@ impl Catalogue {
     ) -> Result<(), Refused> {
         let why = match reader_count(readers) {
             _ if readers.is_empty() => None,
-            _ if name == PLACEMENT_CATALOGUE => Some("it needs no readers, because every node has a copy".to_owned()),
+            _ if name == PLACEMENT_CATALOGUE => {
+                Some("it needs no readers, because every node has a replica".to_owned())
+            }
             count if count > READERS_MAX.into() => Some(format!("{count} readers are over the limit of {READERS_MAX}")),
             _ => self.lack_for_readers(rules, readers, without),
         };

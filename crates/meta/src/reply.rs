@@ -153,7 +153,7 @@ pub enum Refused {
         nodes: u32,
     },
     /// A node that never joined.
-    #[error("{0} is no node of this cluster")]
+    #[error("{0} is not a node of this cluster")]
     UnknownNode(NodeId),
     /// A directory that is not the registered one. It asks to be a new node at the address of an existing node, or to
     /// be that node.
@@ -178,7 +178,7 @@ pub enum Refused {
         given: String,
     },
     /// A name that no database can have.
-    #[error("{0:?} is no database name: use {DATABASE_NAMES}")]
+    #[error("invalid database name {0:?}: use {DATABASE_NAMES}")]
     DatabaseName(String),
     /// The name is taken.
     #[error("database {0:?} exists")]
@@ -245,8 +245,8 @@ pub enum Refused {
     },
     /// A command that needs a newer version than the cluster writes.
     #[error(
-        "this needs formats of {since}, and the cluster writes those of {written}: once all nodes run {since} or \
-         later, `meridian cluster upgrade` changes that"
+        "this needs cluster version {since}, and the current version is {written}: once all nodes run {since} or \
+         later, run `meridian cluster upgrade`"
     )]
     NotYet {
         /// First version that can read it.
@@ -255,7 +255,7 @@ pub enum Refused {
         written: ClusterVersion,
     },
     /// A node that could not read the version that is to be written.
-    #[error("{node} runs {newest}, which cannot read the formats of {to}: restart it with {to} first")]
+    #[error("{node} runs {newest}, which does not support cluster version {to}: restart it with {to} first")]
     TooOld {
         /// The node.
         node: NodeId,
@@ -265,7 +265,7 @@ pub enum Refused {
         to: ClusterVersion,
     },
     /// A shard whose group is not known to exist yet.
-    #[error("{0} has just been made and is not in service yet: try again in a moment")]
+    #[error("{0} was just created and is not in service yet: try again in a moment")]
     Unformed(ShardId),
     /// A node without a replica of the shard.
     #[error("{node} has no replica of {shard}: see `meridian shard list`")]
@@ -276,7 +276,7 @@ pub enum Refused {
         node: NodeId,
     },
     /// A node that has a replica of the shard already.
-    #[error("{node} has a replica of {shard} already: name another node")]
+    #[error("{node} already has a replica of {shard}: name another node")]
     HasReplica {
         /// The shard.
         shard: ShardId,
@@ -284,7 +284,7 @@ pub enum Refused {
         node: NodeId,
     },
     /// A shard of which another replica moves.
-    #[error("a replica of {shard} is on its way already, by {by}: wait for it, or cancel it")]
+    #[error("a replica of {shard} is already being moved, by {by}: wait for it, or cancel it")]
     Moves {
         /// The shard.
         shard: ShardId,
@@ -312,7 +312,7 @@ pub enum Refused {
     #[error("{0} is still a part of the cluster")]
     StillNeeded(NodeId),
     /// A node that was removed.
-    #[error("{0} was removed from the cluster: its directory is of no use any more")]
+    #[error("{0} was removed from the cluster: its directory can no longer be used")]
     Removed(NodeId),
     /// No placement has this name.
     #[error("there is no placement {0:?}: see `meridian placement list`")]
@@ -332,7 +332,7 @@ pub enum Refused {
     #[error("{0}")]
     Policy(PolicyError),
     /// A measurement that some shard has yet to drop.
-    #[error("measurement {0:?} is being dropped, and takes rows again once every shard has confirmed that")]
+    #[error("measurement {0:?} is being dropped, and accepts rows again once every shard has confirmed that")]
     Dropping(String),
     /// A token whose name or roles are not valid.
     #[error("{0}")]
@@ -353,10 +353,10 @@ pub enum Refused {
     #[error("{0:?} is the last valid admin token: create another one first")]
     LastAdmin(String),
     /// Authentication would lock every operator out.
-    #[error("there is no valid admin token: create one by `meridian token create NAME --admin`")]
+    #[error("there is not a valid admin token: create one with `meridian token create NAME --admin`")]
     NoAdmin,
     /// Limits for a retention policy of this database.
-    #[error("limits hold for all retention policies of a database: set them for {0:?}")]
+    #[error("limits apply to all retention policies of a database: set them for {0:?}")]
     LimitsOfPolicy(String),
     /// A change that would get in the way of a restore.
     #[error("{0} is being restored from a backup")]
@@ -438,7 +438,7 @@ pub enum Refused {
     #[error("{0}")]
     MetricSettings(MetricSettingsError),
     /// Settings for metrics were given for a retention policy of this database.
-    #[error("the settings for metrics hold for all retention policies of a database: set them on {0:?}")]
+    #[error("the settings for metrics apply to all retention policies of a database: set them on {0:?}")]
     MetricSettingsOfPolicy(String),
     /// Rule files that cannot be changed.
     #[error("{0}")]

@@ -377,11 +377,11 @@ impl Catalogue {
     fn check_replicas(&self) -> Result<(), DecodeError> {
         let mut ids = BTreeSet::new();
         for shard in self.shards.values() {
-            ensure(shard.id != ShardId(0), "s0 is no shard")?;
+            ensure(shard.id != ShardId(0), "s0 is not a shard")?;
             let nodes: BTreeSet<_> = shard.replicas.iter().map(|r| r.node).collect();
             ensure(nodes.len() == shard.replicas.len(), "a node has two replicas of one shard")?;
             ensure(nodes.iter().all(|n| self.nodes.contains_key(n)), "a replica's node is unknown")?;
-            ensure(shard.replicas.iter().any(|r| r.id == shard.preferred), "a preferred leader is no replica")?;
+            ensure(shard.replicas.iter().any(|r| r.id == shard.preferred), "a preferred leader is not a replica")?;
             let is_here = |id| shard.replicas.iter().any(|r| r.id == id);
             ensure(shard.former.is_none_or(is_here), "a group is formed by no replica of its")?;
             ensure(shard.replicas.iter().all(|r| ids.insert(r.id)), "two replicas have one id")?;

@@ -281,7 +281,7 @@ impl PromqlCompiler<'_> {
                     None => self.scan(scan, asked, steps, inputs),
                 }
             }
-            _ => Err(Fault::at(of.at, "this is no selector and no subquery")),
+            _ => Err(Fault::at(of.at, "this is neither a selector nor a subquery")),
         }
     }
 

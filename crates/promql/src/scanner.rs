@@ -90,7 +90,7 @@ impl<'a> Scanner<'a> {
         }
         let text = self.take(length);
         let number = parse_promql_duration(text).map(|millis| millis as f64 / 1e3).or_else(|| plain_number(text));
-        number.ok_or_else(|| Fault::at(at, format!("{text:.100} is no number, and no duration such as 1h30m")))
+        number.ok_or_else(|| Fault::at(at, format!("{text:.100} is not a number or a duration such as 1h30m")))
     }
 
     pub(super) fn sees_string(&self) -> bool {

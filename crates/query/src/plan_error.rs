@@ -9,7 +9,7 @@ use crate::{Aggregate, Condition};
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum PlanError {
     /// An invalid name.
-    #[error("{name:?} is no name for {what}: names have 1 to 65535 bytes of UTF-8 without NUL")]
+    #[error("{name:?} is an invalid name for {what}: names have 1 to 65535 bytes of UTF-8 without NUL")]
     BadName {
         /// Kind of thing that it should name.
         what: &'static str,
@@ -20,7 +20,7 @@ pub enum PlanError {
     #[error("the query names no field: name at least one")]
     NoFields,
     /// The same name twice in one list.
-    #[error("{name:?} stands twice among {what}: name it once")]
+    #[error("{name:?} appears twice among {what}: name it once")]
     Twice {
         /// Name of the list.
         what: &'static str,
@@ -28,7 +28,7 @@ pub enum PlanError {
         name: String,
     },
     /// Too many items in one list.
-    #[error("{count} {what} are over the limit of {limit} a query: ask for fewer")]
+    #[error("{count} {what} are over the limit of {limit} per query: ask for fewer")]
     TooMany {
         /// Name of the list.
         what: &'static str,
@@ -45,7 +45,8 @@ pub enum PlanError {
     EmptyWindow,
     /// An aggregate that the field's type does not support.
     #[error(
-        "{aggregate} is not for field {field:?} of type {field_type}: ask for count, first or last, or leave it out"
+        "{aggregate} does not apply to field {field:?} of type {field_type}: ask for count, first or last, or leave \
+         it out"
     )]
     Unsupported {
         /// The aggregate.
@@ -87,7 +88,7 @@ pub enum PlanError {
     #[error("the parts of the plan contradict each other: this is a bug, report it")]
     Contradiction,
     /// An unknown aggregate.
-    #[error("{0:?} is no aggregate: use one of count, sum, min, max, mean, first, last")]
+    #[error("unknown aggregate {0:?}: use one of count, sum, min, max, mean, first, last")]
     NoAggregate(String),
     /// A pattern over its limit.
     #[error("the pattern for tag {tag:?} has {bytes} bytes, over the limit of {limit}: use a shorter one")]

@@ -229,10 +229,10 @@ fn is_plain(op: MatchOp) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SelectionError {
     /// An invalid name of a measurement.
-    #[error("{0:?} is no name for measurements: names have 1 to 65535 bytes of UTF-8 without NUL")]
+    #[error("invalid measurement name {0:?}: names have 1 to 65535 bytes of UTF-8 without NUL")]
     BadName(String),
     /// Too many conditions.
-    #[error("{count} matchers are over the limit of {MATCHERS_MAX} a delete: delete in several steps")]
+    #[error("{count} matchers are over the limit of {MATCHERS_MAX} per delete: delete in several steps")]
     TooMany {
         /// Number of conditions.
         count: usize,
@@ -249,7 +249,7 @@ pub enum SelectionError {
     },
     /// A value that is too long for any tag.
     #[error(
-        "the value for tag {tag:?} has {bytes} bytes, over the limit of {max} a tag: name one that is stored",
+        "the value for tag {tag:?} has {bytes} bytes, over the limit of {max} per tag: name one that is stored",
         max = limits::TAG_VALUE_BYTES_MAX
     )]
     ValueTooLong {

@@ -7,7 +7,7 @@ use meridian_types::Code;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
     /// Another version of the format.
-    #[error("version {found} is not known here, only {known}: run the same version of meridian everywhere")]
+    #[error("version {found} is not supported, only {known}: run the same version of meridian everywhere")]
     Version {
         /// Version that arrived.
         found: u8,

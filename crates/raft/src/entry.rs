@@ -101,7 +101,7 @@ pub(crate) fn decode(head: &[u8], payload: Bytes) -> Result<Entry, EntryError> {
     match head.get(VERSION_AT) {
         Some(&VERSION) => {}
         Some(&version) => return Err(EntryError::Version(version)),
-        None => return Err(EntryError::Malformed("its head is cut short")),
+        None => return Err(EntryError::Malformed("its head is truncated")),
     }
     if head.len() != HEAD_BYTES {
         return Err(EntryError::Malformed("its head has another size"));
@@ -210,7 +210,7 @@ pub(crate) fn put_membership(bytes: &mut BytesMut, membership: &Membership) {
 }
 
 pub(crate) fn decode_membership(mut bytes: Bytes) -> Result<Membership, EntryError> {
-    let short = |_| EntryError::Malformed("its membership is cut short");
+    let short = |_| EntryError::Malformed("its membership is truncated");
     let mut configs = Vec::new();
     for _ in 0..bytes.try_get_u8().map_err(short)? {
         let mut config = BTreeSet::new();

@@ -40,7 +40,7 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 const TAILS_MAX: u64 = 8;
 
 /// Reason for people, in place of the errors of openraft that show its inner state.
-pub(crate) const INTERRUPTED: &str = "the replica stopped or lost the lead before it could answer";
+pub(crate) const INTERRUPTED: &str = "the replica stopped or lost leadership before it could answer";
 
 /// Reason why a proposal has no reply.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub enum ProposeError {
     #[error("this replica does not lead the group")]
     Moved(Option<NodeId>),
     /// The entry may have been applied, or may still be.
-    #[error("the outcome is not known: {0}")]
+    #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
 

@@ -74,7 +74,7 @@ pub enum JobError {
     #[error("no space is left: {0}")]
     Full(String),
     /// This replica's files are damaged. The replica must be replaced; the node goes on.
-    #[error("the replica's files are damaged: {0}")]
+    #[error("the replica's files are corrupt: {0}")]
     Damaged(String),
     /// The node can promise nothing any more.
     #[error(transparent)]
@@ -228,7 +228,7 @@ pub(crate) fn encode_mark(applied: Option<&LogId>, membership: &StoredMembership
 
 /// Decodes a mark that [`encode_mark`] wrote. Fails for all other bytes.
 pub(crate) fn decode_mark(mark: &AppliedMark) -> Result<(Option<LogId>, StoredMembership), entry::EntryError> {
-    let cut = || entry::EntryError::Malformed("the mark is cut short");
+    let cut = || entry::EntryError::Malformed("the mark is truncated");
     let id = |at: usize| -> Result<Option<LogId>, entry::EntryError> {
         let part = mark.0.get(at..at + 25).ok_or_else(cut)?;
         match part[0] {

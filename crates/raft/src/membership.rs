@@ -68,7 +68,7 @@ pub enum MembershipError {
     #[error("another change of the group's membership is not finished")]
     InProgress,
     /// Certainly not changed. A replica must be a learner before it becomes a voter, so that it has the data.
-    #[error("{0} is no learner of the group: add it first")]
+    #[error("{0} is not a learner of the group: add it first")]
     NotALearner(ReplicaId),
     /// Certainly not changed: a group needs voters.
     #[error("a group without voters decides nothing")]
@@ -77,7 +77,7 @@ pub enum MembershipError {
     #[error("{0} is on {1}: a replica on another node is another replica")]
     Elsewhere(ReplicaId, NodeId),
     /// The membership may have changed, or may still do so. Try again.
-    #[error("the outcome is not known: {0}")]
+    #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
 

@@ -131,7 +131,9 @@ impl Service {
                 Err(refuse(Code::Removed, format!("{node} was removed from the cluster")))
             }
             Ok(node) => Ok(node),
-            Err(_) => Err(refuse(Code::BadRequest, format!("peer says that it is node {from:?}, which is no number"))),
+            Err(_) => {
+                Err(refuse(Code::BadRequest, format!("peer says that it is node {from:?}, which is not a number")))
+            }
         }
     }
 

@@ -147,7 +147,7 @@ pub fn decode_tail(mut bytes: Bytes) -> Result<LogTail, EntryError> {
     while tail.indexes.is_empty() || !bytes.is_empty() {
         let length = bytes.try_get_u32_le().ok().map(|length| length as usize);
         let length = length.filter(|length| bytes.len().checked_sub(*length) >= Some(HEAD_BYTES));
-        let length = length.ok_or(EntryError::Malformed("it is cut short"))?;
+        let length = length.ok_or(EntryError::Malformed("it is truncated"))?;
         let entry = entry::decode(&bytes.split_to(HEAD_BYTES), bytes.split_to(length))?;
         let index = entry.log_id.index;
         if tail.indexes.is_empty() {

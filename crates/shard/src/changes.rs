@@ -91,7 +91,7 @@ impl Shard {
                 return Ok(refused(Code::RequestIdReused, id_text(header.request, "names another request")));
             }
             RequestState::Expired => {
-                let text = id_text(header.request, "is too old to know what became of it");
+                let text = id_text(header.request, "is too old for its outcome to be known");
                 return Ok(refused(Code::SessionExpired, text));
             }
             RequestState::New => {}
@@ -129,7 +129,7 @@ impl Shard {
         if self.version >= ClusterVersion::V0_4
             && let Some(text) = self.describe_expired(database, &frame)
         {
-            return Ok((refused(Code::BeforeCutoff, format!("{text}; nothing of it is stored")), None));
+            return Ok((refused(Code::BeforeCutoff, format!("{text}; nothing was written")), None));
         }
         Ok(match self.engine.accept(database, frame) {
             Ok(accepted) => {

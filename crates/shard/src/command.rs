@@ -127,12 +127,12 @@ impl ShardCommand {
             KIND_DROP => Self::Drop,
             KIND_DELETE => Self::Delete { selection: payload.clone(), newest_border: None },
             KIND_CUTOFF => {
-                Self::Cutoff(decode_time(payload).ok_or(CommandError::Refused("the cutoff is no time in range"))?)
+                Self::Cutoff(decode_time(payload).ok_or(CommandError::Refused("the cutoff is not a time in range"))?)
             }
             KIND_CHECKSUM => Self::Checksum,
             KIND_VERSION => {
                 let number = payload[..].try_into().map(u32::from_le_bytes);
-                let number = number.map_err(|_| CommandError::Refused("the version is no number of four bytes"))?;
+                let number = number.map_err(|_| CommandError::Refused("the version is not a number of four bytes"))?;
                 Self::Version(ClusterVersion::from_number(number))
             }
             KIND_FENCE => {
@@ -157,7 +157,7 @@ impl ShardCommand {
             KIND_DELETE_WITH_BORDER => {
                 let mut selection = payload.clone();
                 let border =
-                    take_time(&mut selection).ok_or(CommandError::Refused("the border is no time in range"))?;
+                    take_time(&mut selection).ok_or(CommandError::Refused("the border is not a time in range"))?;
                 Self::Delete { selection, newest_border: Some(border) }
             }
             kind => return Err(CommandError::Kind(*index, kind)),
@@ -245,7 +245,7 @@ fn encode_series(series: Vec<SeriesNumber>) -> impl Iterator<Item = u8> {
 fn decode_series(bytes: &[u8]) -> Result<Vec<SeriesNumber>, CommandError> {
     match bytes.as_chunks() {
         (numbers, []) => Ok(numbers.iter().map(|number| SeriesNumber(u32::from_le_bytes(*number))).collect()),
-        _ => Err(CommandError::Refused("the series are no numbers of four bytes")),
+        _ => Err(CommandError::Refused("the series are not four-byte numbers")),
     }
 }
 

@@ -148,9 +148,7 @@ impl Shard {
             Err(StoreError::Foreign { found, .. }) if is_replaced(&found, owner) => return Ok(None),
             Err(StoreError::Foreign { found, .. }) => {
                 // Not a full disk, but as with one the caller tries again later.
-                return Err(JobError::Full(format!(
-                    "the files are of {found}, and the catalogue still tells of {owner}"
-                )));
+                return Err(JobError::Full(format!("the files are of {found}, but the catalogue still lists {owner}")));
             }
             opened => opened.map_err(failed)?,
         };

@@ -85,7 +85,7 @@ impl OfflineShard {
     pub fn replay(&mut self, tail: &LogTail) -> Result<(), JobError> {
         let next = self.0.next_index();
         if tail.indexes.start != next.0 {
-            return Err(JobError::Damaged(format!("the log goes on with entry {}, not {next}", tail.indexes.start)));
+            return Err(JobError::Damaged(format!("the log continues with entry {}, not {next}", tail.indexes.start)));
         }
         for entry in &tail.entries {
             self.0.apply(std::slice::from_ref(entry), &mark_at(entry.index), &mut |_, _| {})?;

@@ -62,7 +62,7 @@ mod tests {
         assert!(is_quick(std::slice::from_ref(&both)));
         assert!(!is_quick(&[both, one.clone()]), "too many points");
         assert!(!is_quick(&[write(1, ValueRef::Str(&"x".repeat(BYTES_MAX)))]), "too many bytes");
-        assert!(!is_quick(&[of_kind(KIND_WRITE, one.payload.slice(..20))]), "cut short");
+        assert!(!is_quick(&[of_kind(KIND_WRITE, one.payload.slice(..20))]), "truncated");
         assert!(!is_quick(&[one, of_kind(KIND_DELETE, Bytes::new())]), "a delete may look at every series");
     }
 }

@@ -43,8 +43,8 @@ impl Shard {
         let newest = self.files.as_ref().map_or(ClusterVersion::NEWEST, |files| files.newest);
         if version > newest {
             let text = format!(
-                "{}: from entry {index} on the rules of {version} hold, which this release does not know: install \
-                 {version} or a later one",
+                "{}: entry {index} and later need cluster version {version}, which this release does not support: \
+                 install {version} or a later one",
                 self.id
             );
             return Err(Halt::new(text));

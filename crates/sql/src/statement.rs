@@ -169,8 +169,8 @@ fn refusal(statement: &Statement) -> datafusion::common::DataFusionError {
         Statement::Copy { to: true, .. } => "COPY writes no files: use TO STDOUT, or `meridian export`".to_owned(),
         Statement::Insert(_) | Statement::Delete(_) => format!("only a query can be explained, not {keyword}"),
         _ if matches!(keyword, "UPDATE" | "CREATE" | "COPY" | "MERGE" | "ALTER") => format!(
-            "{keyword} is not supported: tables and columns come of writes, such as those of `meridian import`, and \
-             INSERT replaces the values of a row with the same tags and time"
+            "{keyword} is not supported: tables and columns are created by writes, such as those of `meridian \
+             import`, and INSERT replaces the values of a row with the same tags and time"
         ),
         _ => format!("{keyword} is not supported here: send SELECT, EXPLAIN, SHOW, INSERT or DELETE"),
     })

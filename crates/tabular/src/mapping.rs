@@ -126,7 +126,7 @@ impl ColumnMapping {
                 (names[at], roles[at]) = (name, Some(ColumnRole::Tag));
                 let label = excerpt(labels[at]);
                 mapping.notes.push(format!(
-                    "column {label} is a tag, because it tells apart rows of the same time; --tags changes that"
+                    "column {label} is a tag, because it distinguishes rows with the same time; --tags changes that"
                 ));
             }
         }

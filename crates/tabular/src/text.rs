@@ -104,7 +104,7 @@ impl TextReader {
         let source = match format {
             FileFormat::Csv => open_csv(open()?, options)?,
             FileFormat::JsonLines => JsonSource::find_keys(open, options)?.restart(open()?),
-            other => return Err(TableReadError::refused(format!("{other} is no text table"), "check --format")),
+            other => return Err(TableReadError::refused(format!("{other} is not a text table"), "check --format")),
         };
         Self::infer(source, open, options)
     }

@@ -127,7 +127,7 @@ pub(crate) fn fits_format(text: &str, format: &str) -> bool {
 impl TimeParser {
     pub(crate) fn new(options: &TimeOptions) -> Result<Self, TableReadError> {
         if options.format.is_some() && (options.unit_nanos.is_some() || options.date_order.is_some()) {
-            let message = "a time format leaves nothing to decide for --precision or --date-order";
+            let message = "a time format cannot be combined with --precision or --date-order";
             return Err(TableReadError::refused(message, "leave one of them out"));
         }
         Ok(Self {
@@ -270,7 +270,7 @@ impl TimeParser {
             Some(number) => {
                 let nanos = number.nanos(self.numbers).ok_or_else(|| {
                     let time = excerpt(text);
-                    format!("time {time} has another magnitude than the others: give the unit with --precision")
+                    format!("time {time} has a different magnitude from the others: give the unit with --precision")
                 })?;
                 storable(nanos).map(ParsedTime::Exact).ok_or_else(|| out_of_range(text))
             }

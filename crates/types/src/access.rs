@@ -138,7 +138,7 @@ impl Roles {
         let names: Vec<&String> = Access::ALL.into_iter().flat_map(|access| self.databases(access)).collect();
         if let Some(name) = names.iter().find(|name| **name != ALL_DATABASES && !database_name_is_valid(name)) {
             let name = &name[..name.floor_char_boundary(80)];
-            return Err(format!("{name:?} is no database name: use {ALL_DATABASES}, or {DATABASE_NAMES}"));
+            return Err(format!("invalid database name {name:?}: use {ALL_DATABASES}, or {DATABASE_NAMES}"));
         }
         match (self.is_admin, names.len() + self.cluster.names().count()) {
             (false, 0) => {
@@ -207,7 +207,7 @@ impl Token {
     pub fn check(&self) -> Result<(), String> {
         if !identifier_is_valid(&self.name) {
             let name = &self.name[..self.name.floor_char_boundary(80)];
-            return Err(format!("{name:?} is no token name: use {IDENTIFIERS}"));
+            return Err(format!("invalid token name {name:?}: use {IDENTIFIERS}"));
         }
         self.roles.check()
     }

@@ -55,20 +55,20 @@ macro_rules! codes {
 
 codes! {
     /// The request is malformed.
-    BadRequest = 1, Fix, "Correct the part that the message names, and send it again.";
-    /// Some or all of the input was refused; the rest is stored.
-    PartlyRefused = 2, Fix, "Correct the lines that the reply names and send those again.";
-    /// Something is over a limit.
-    OverLimit = 3, Fix, "The message names the limit: send or ask for less at a time.";
-    /// A field has another type.
+    BadRequest = 1, Fix, "Fix the problem in the message, and retry.";
+    /// Some or all of the input was rejected; the rest is stored.
+    PartlyRefused = 2, Fix, "Fix the rejected lines and send them again.";
+    /// A limit was exceeded.
+    OverLimit = 3, Fix, "Send or request less data at a time, to stay within the limit in the message.";
+    /// A field has a different type.
     TypeConflict = 4, Fix, "A field keeps the type of its first value: send that type, or use another field name. \
-        `meridian db alter --float` makes integers floats.";
+        `meridian db alter --float` converts integers to floats.";
     /// A timestamp is out of range.
     TimeOutOfRange = 5, Fix, "Check the precision of your timestamps; the database's `future` bounds how far ahead \
-        they may be, its retention how old. Without a precision, lines whose number is a time of today in a larger \
-        unit than nanoseconds are refused. Frames and rows of gRPC carry nanoseconds, which are taken as they are.";
+        they may be, its retention how old. Without a precision, timestamps that look like current times in a coarser \
+        unit than nanoseconds are rejected. Frames and rows of gRPC carry nanoseconds, which are taken as they are.";
     /// The query cannot be answered as asked.
-    BadQuery = 6, Fix, "Correct the part that the message names; `meridian query --help` has examples.";
+    BadQuery = 6, Fix, "Fix the problem in the message; `meridian query --help` has examples.";
     /// An integer sum overflowed.
     SumOverflow = 7, Fix, "Ask for a shorter range or smaller windows, or for the mean.";
     /// There is no such database.
@@ -79,29 +79,30 @@ codes! {
     NoGroup = 10, NotFound, "See `meridian cluster status`.";
     /// The database exists.
     DatabaseExists = 11, Exists, "Use it, or choose another name.";
-    /// The peer or client belongs elsewhere.
+    /// The peer or client belongs to another cluster or node.
     WrongCluster = 12, NotAllowed, "Check the addresses: this process belongs to another cluster or is another node.";
     /// The shard has moved or has another leader.
-    Moved = 13, Retry, "Retry; routers and the Rust client do so by themselves.";
+    Moved = 13, Retry, "Retry; routers and the Rust client do so automatically.";
     /// The shard has no leader yet.
-    NoLeader = 14, Retry, "Retry; if it lasts, see `meridian cluster status` for nodes that are down.";
+    NoLeader = 14, Retry, "Retry; if it persists, see `meridian cluster status` for nodes that are down.";
     /// The process is starting or stopping.
     NotReady = 15, Retry, "Wait until /ready answers 200.";
     /// A node could not be reached.
-    Unreachable = 16, Retry, "Retry; if it lasts, see `meridian cluster status`.";
+    Unreachable = 16, Retry, "Retry; if it persists, see `meridian cluster status`.";
     /// Series numbers are not known to the shard.
     SendKeys = 17, Retry, "Send the frame again with the series' keys.";
-    /// The session is too old for the shard to know what became of its requests.
-    SessionExpired = 18, Unknown, "It may or may not be stored: look, and send what is missing with a new id.";
-    /// Too much is under way.
-    Overloaded = 19, Overloaded, "Send again after waits that grow, or after the time that the reply names.";
-    /// The outcome is not known.
+    /// The session is too old for the shard to know the outcome of its requests.
+    SessionExpired = 18, Unknown, "The outcome is unknown: check what was stored, and send what is missing with a new \
+        id.";
+    /// Too much work is in progress.
+    Overloaded = 19, Overloaded, "Retry with backoff, or after the delay given in the response.";
+    /// The outcome is unknown.
     Unknown = 20, Unknown, "Send again with the same request id: it will be applied once.";
-    /// A bug or a disk failed here.
+    /// An internal error occurred: a bug or a disk failure.
     Internal = 21, Broken, "Report it with the log of the process that printed it.";
-    /// The peer speaks another version.
-    WrongVersion = 22, NotAllowed, "Run the same release of meridian everywhere, or neighbouring ones; `meridian \
-        cluster upgrade` has a cluster use what is new, once all nodes run it.";
+    /// The peer runs an incompatible version.
+    WrongVersion = 22, NotAllowed, "Run the same release of meridian everywhere, or adjacent releases; `meridian \
+        cluster upgrade` enables the new features once all nodes run it.";
     /// The request id was used for another request.
     RequestIdReused = 23, Fix, "Give every request a fresh id or Idempotency-Key.";
     /// Nothing is served at this path or by this method.
@@ -114,12 +115,12 @@ codes! {
     /// The cluster is already initialized.
     ClusterExists = 27, Exists, "`meridian cluster init` is sent once, to one node: see `meridian cluster status`.";
     /// The node was removed from its cluster.
-    Removed = 28, NotAllowed, "Its directory is of no use any more. To add this machine again, start a node in an \
+    Removed = 28, NotAllowed, "Its directory can no longer be used. To add this machine again, start a node in an \
         empty directory.";
     /// The router's copy of the catalogue is older than a change of the database.
-    StaleCatalogue = 29, Retry, "Retry; routers do so by themselves.";
-    /// Somebody has cancelled the query by `KILL QUERY`.
-    Killed = 30, Fix, "Ask the operator why, and send a query that costs less.";
+    StaleCatalogue = 29, Retry, "Retry; routers do so automatically.";
+    /// The query was cancelled with `KILL QUERY`.
+    Killed = 30, Fix, "Ask the operator for the reason, or send a cheaper query.";
     /// The token is missing, unknown or expired.
     Unauthenticated = 31, NotAllowed, "Send a valid token: `--token-file FILE` or MERIDIAN_TOKEN for commands, \
         `Authorization: Token SECRET` over HTTP. `meridian token create` makes one.";
@@ -131,30 +132,30 @@ codes! {
     /// The name or the secret of the token is in use.
     TokenExists = 34, Exists, "Choose another, or revoke the existing token first.";
     /// TLS is missing on one side, or a certificate is not accepted.
-    Tls = 35, NotAllowed, "Correct what the message names. Commands connect with `--ca-cert FILE`, `--tls` or \
+    Tls = 35, NotAllowed, "Fix the problem in the message. Commands connect with `--ca-cert FILE`, `--tls` or \
         `--certs DIR`; see docs/operating/security.md.";
     /// The database is at its limit of series, or a node is near its limit of memory.
     SeriesLimit = 36, Fix, "Write to existing series, or raise the limit that the message names: `meridian db alter \
         NAME --max-series N`, or the memory of the node.";
     /// There is no such backup, folder or bucket.
     NoBackup = 37, NotFound, "Check the URL; `meridian backup list URL` shows the backups.";
-    /// A file of a backup is damaged or missing.
+    /// A file of a backup is corrupt or missing.
     DamagedBackup = 38, Broken, "`meridian backup verify URL` names each bad file. Restore another backup with \
         `--id`. Delete the bad files, so that the next backup does not reuse them.";
     /// The folder or bucket of the backups, or the scratch folder, cannot be read or written.
-    ArchiveFailed = 39, Broken, "Correct what the message names, and run the command again.";
+    ArchiveFailed = 39, Broken, "Fix the problem in the message, and run the command again.";
     /// A backup and a prune cannot run at the same time.
     ArchiveBusy = 40, Retry, "Run it again when the other command has ended. The lock of a killed command expires \
         after 10 minutes.";
-    /// The store of the backups has refused the credentials, or there are none.
+    /// The store of the backups has rejected the credentials, or there are none.
     ArchiveDenied = 41, NotAllowed, "Check the keys and their permissions: AWS_ACCESS_KEY_ID and \
         AWS_SECRET_ACCESS_KEY for S3, AZURE_* or GOOGLE_* variables for the others; see docs/operating/backup.md.";
-    /// A restore is under way, or has replaced this one.
-    Restoring = 42, Overloaded, "Try again when the restore has ended. That of a killed command ends after a minute.";
-    /// The shard takes no points at or after the border of a resize.
-    Sealed = 43, Retry, "Retry; routers do so by themselves. If it lasts, the resize cannot be published: see \
-        `meridian cluster status`, and bring back a majority of the catalogue.";
-    /// No replica that can be reached is fresh enough for the query.
+    /// A restore is in progress, or has replaced this one.
+    Restoring = 42, Overloaded, "Try again when the restore has ended. An abandoned restore expires after a minute.";
+    /// The shard accepts no points at or after the border of a resize.
+    Sealed = 43, Retry, "Retry; routers do so automatically. If it persists, the resize cannot be published: see \
+        `meridian cluster status`, and restore the catalogue's quorum.";
+    /// No reachable replica is fresh enough for the query.
     TooStale = 44, Retry, "Allow the staleness that the message names, or retry when the leaders can be reached.";
     /// The placement is being resized.
     Resizing = 45, Exists, "Wait until that resize is published, or cancel it by applying the old number of shards.";
@@ -173,11 +174,11 @@ codes! {
     WorkerDied = 51, Fix, "The statement probably needs too much memory, or is nested too deeply: simplify it. Other \
         queries are not affected.";
     /// The cold store is needed, and cannot be used.
-    ColdStore = 52, Retry, "Correct what the message names. Writes and queries of local rows go on meanwhile; \
-        `meridian cold status` shows the nodes that cannot use the store.";
-    /// Objects in the cold store are damaged or missing.
+    ColdStore = 52, Retry, "Fix the problem in the message. Writes and queries of local rows still work; `meridian \
+        cold status` shows the nodes that cannot use the store.";
+    /// Objects in the cold store are corrupt or missing.
     DamagedObject = 53, Broken, "Put the objects back from the bucket's versions, or restore a backup. `meridian cold \
-        forget --accept-data-loss` gives them up.";
+        forget --accept-data-loss` discards them.";
 }
 
 impl Code {

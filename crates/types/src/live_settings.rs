@@ -104,7 +104,7 @@ impl SettingKey {
         let key = name.trim_start_matches('-').replace('-', "_").to_ascii_lowercase();
         Self::ALL.into_iter().find(|known| known.name() == key).ok_or_else(|| {
             let (name, all) = (&name[..name.floor_char_boundary(80)], Self::ALL.map(Self::name).join(", "));
-            format!("{name:?} is not among the settings that change while running: {all}; the others need a restart")
+            format!("{name:?} cannot be changed at runtime; these settings can: {all}; the others need a restart")
         })
     }
 
@@ -127,7 +127,7 @@ impl SettingKey {
             Self::Log => log_directives(text).map(LiveSetting::Log),
             Self::RequestTimeout | Self::QueryTimeout => match span()? {
                 span if (TIMEOUT_MIN..=TIMEOUT_MAX).contains(&span) => Ok(LiveSetting::Span(span)),
-                _ => Err("use a time from 100ms to 1d".into()),
+                _ => Err("use a duration from 100ms to 1d".into()),
             },
             Self::SlowQueryThreshold => span().map(LiveSetting::Span),
             Self::TraceRatio => parse_ratio(text).map(LiveSetting::Ratio),
@@ -248,8 +248,8 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
         _ => return Err("use a whole number of bytes, or one with KiB, MiB, GiB or TiB, such as 64MiB".into()),
     };
     let number: u64 = number.parse().map_err(|_| "use a whole number, such as 64MiB".to_owned())?;
-    let bytes = number.checked_mul(1 << shift).ok_or("it is beyond any machine")?;
-    if bytes == 0 { Err("it must be above zero".into()) } else { Ok(bytes) }
+    let bytes = number.checked_mul(1 << shift).ok_or("the value is too large")?;
+    if bytes == 0 { Err("it must be greater than zero".into()) } else { Ok(bytes) }
 }
 
 #[cfg(test)]

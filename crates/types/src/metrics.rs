@@ -97,7 +97,7 @@ pub enum MetricSettingsError {
     #[error("the attributes and labels have {0} bytes, over the limit of {METRIC_SETTING_BYTES_MAX}: name fewer")]
     Size(usize),
     /// Without this label, different metrics would become one.
-    #[error("{0:?} tells the series of one sender apart, so it cannot be a replica label")]
+    #[error("{0:?} distinguishes the series of one sender, so it cannot be a replica label")]
     ReplicaLabel(String),
     /// No label can be made of this attribute.
     #[error("the attribute {0:?} cannot become a label: it needs an ASCII letter or digit")]

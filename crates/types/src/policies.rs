@@ -186,12 +186,12 @@ pub enum PolicyError {
         policy: String,
     },
     /// A policy of this name has other settings.
-    #[error("retention policy already exists: {0}: change it by ALTER RETENTION POLICY")]
+    #[error("retention policy already exists: {0}: change it with ALTER RETENTION POLICY")]
     Exists(String),
     /// The database has another default policy.
     #[error(
         "retention policy conflicts with an existing policy: database {0:?} has another default policy or duration: \
-         change it by CREATE or ALTER RETENTION POLICY"
+         change it with CREATE or ALTER RETENTION POLICY"
     )]
     Conflict(String),
     /// The name is not valid.

@@ -28,7 +28,7 @@ pub enum KeyError {
     #[error("tag {0:?} has a NUL byte in its name or its value")]
     Nul(String),
     /// More tags than a series may have.
-    #[error("{0} tags are over the limit of {max} a series", max = limits::TAGS_MAX)]
+    #[error("{0} tags are over the limit of {max} per series", max = limits::TAGS_MAX)]
     TooMany(usize),
     /// A tag value over its limit.
     #[error("the value of tag {name:?} has {bytes} bytes, over the limit of {max}", max = limits::TAG_VALUE_BYTES_MAX)]

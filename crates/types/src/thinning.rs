@@ -163,7 +163,7 @@ impl TryFrom<Vec<(i64, i64)>> for Thinning {
     /// Takes what [`Thinning::spans`] has returned.
     fn try_from(spans: Vec<(i64, i64)>) -> Result<Self, Self::Error> {
         let is_valid = spans.is_sorted_by(|a, b| a.0 < b.0) && spans.iter().all(|(_, length)| *length >= 0);
-        if is_valid { Ok(Self(spans)) } else { Err("the spans of a thinning are out of order") }
+        if is_valid { Ok(Self(spans)) } else { Err("the ages of the thinning rules are out of order") }
     }
 }
 

@@ -54,15 +54,15 @@ pub enum TimeError {
     OutOfRange(i64),
     /// Not a time.
     #[error(
-        "{0:?} is no time: use RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31), an epoch in s, ms, us or ns \
+        "invalid time {0:?}: use RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31), an epoch in s, ms, us or ns \
          (1700000000s) or -1h"
     )]
     NoTime(String),
     /// A span where a time is expected: the sign is missing.
-    #[error("{0:?} is a span and no time: did you mean -{0}?")]
+    #[error("{0:?} is a duration, not a time: did you mean -{0}?")]
     NoSign(String),
     /// A local time without a time zone.
-    #[error("{text:?} has no zone: write {utc} for UTC, or the offset in place of Z, such as +09:00")]
+    #[error("{text:?} has no zone: write {utc} for UTC, or the offset instead of Z, such as +09:00")]
     NoZone {
         /// The time as it was written.
         text: String,
@@ -70,7 +70,7 @@ pub enum TimeError {
         utc: String,
     },
     /// Not a duration.
-    #[error("{0:?} is no duration: use a whole number and one of ns us ms s m h d w, such as 90s")]
+    #[error("invalid duration {0:?}: use a whole number and one of ns us ms s m h d w, such as 90s")]
     NoDuration(String),
     /// A range whose end is not after its start.
     #[error("the range [{start}, {end}) is empty: its end must be after its start")]
@@ -242,14 +242,14 @@ mod tests {
     fn slips_are_refused_with_what_is_meant() {
         let refused = |text: &str| parse_time(text, Timestamp::default()).expect_err(text).to_string();
         for span in ["1h", "5m", "2d", "1w", "1h30m"] {
-            assert_eq!(refused(span), format!("{span:?} is a span and no time: did you mean -{span}?"));
+            assert_eq!(refused(span), format!("{span:?} is a duration, not a time: did you mean -{span}?"));
         }
         for text in ["2026-12-18T10:30:00", "2026-12-18 10:30:00"] {
             let told = refused(text);
             assert!(told.contains("has no zone: write 2026-12-18T10:30:00Z for UTC"), "{told}");
         }
         for text in ["2026-13-18", "20261218", "2026-12", "12-18-2026", "1700000000", "", "-", "T"] {
-            assert!(refused(text).contains("is no time"), "{text}: {}", refused(text));
+            assert!(refused(text).contains("invalid time"), "{text}: {}", refused(text));
         }
     }
 

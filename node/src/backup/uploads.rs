@@ -64,7 +64,7 @@ pub(crate) fn awaited(node: &Node, id: ShardId) -> Result<meridian_meta::Shard, 
 pub(crate) fn path_of(node: &Node, shard: ShardId, name: &str) -> Result<PathBuf, Failure> {
     match is_file_name(name) {
         true => Ok(node.dir.join(INCOMING).join(shard.to_string()).join(name)),
-        false => Err(Failure::new(Code::BadRequest, format!("{name:?} is no name of a shard's file"))),
+        false => Err(Failure::new(Code::BadRequest, format!("invalid shard file name {name:?}"))),
     }
 }
 
@@ -161,7 +161,7 @@ impl SeedJob {
         let disk = Arc::clone(&files.disk);
         for (file, path) in self.snapshot.iter().chain(&self.tail) {
             if sync_and_hash(&*disk, path).map_err(|error| io_failure(path, &error))?.to_be_bytes() != *file.hash {
-                return Err(JobError::Damaged(format!("{} has another hash than was sent", path.display())));
+                return Err(JobError::Damaged(format!("{} does not match the hash that was sent", path.display())));
             }
         }
         let snapshot = self.snapshot.iter().map(|(file, path)| (file.name.clone(), path.clone())).collect();

@@ -42,7 +42,7 @@ impl Node {
             StoreError::Missing(missing) => Ok(missing),
             StoreError::DamagedObject { object, why } => {
                 let (store, _) = self.cold.store_of(&self.catalogue(), shard)?;
-                Err(store.bad_object(shard, object, &format!("is damaged {why}")))
+                Err(store.bad_object(shard, object, &format!("is corrupt {why}")))
             }
             error => Err(self.files_failed(shard, error, are_used_by)),
         }

@@ -45,7 +45,7 @@ async fn finish(shard: &LedShard, job: u64) -> Result<u64, Failure> {
     let (env, group) = (&shard.node.env, shard.group.clone());
     let began = env.clock.now();
     let rows = run(&*env.work, Class::Control, move || group.machine().write().take_cold_job(job)).await;
-    let rows = rows.ok_or_else(|| Failure::new(Code::Moved, format!("the lead of {} has changed", shard.id)))?;
+    let rows = rows.ok_or_else(|| Failure::new(Code::Moved, format!("the leader of {} has changed", shard.id)))?;
     let (objects, hash) = write_objects(shard, rows).await?;
     votes::await_majority(shard, job, hash, env.clock.now() - began).await?;
     let (count, bytes) = (objects.len(), objects.iter().map(|object| object.summary().bytes).sum::<u64>());

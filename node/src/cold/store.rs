@@ -165,7 +165,7 @@ impl ColdStore {
                 self.metrics.transferred(StoreOperation::Get, wanted);
                 return Ok(bytes);
             }
-            Some(_) => "is cut short",
+            Some(_) => "is truncated",
             None => "is missing",
         };
         Err(self.bad_object(shard, object, problem))

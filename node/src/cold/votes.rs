@@ -106,7 +106,7 @@ pub(super) async fn await_majority(shard: &LedShard, job: u64, hash: u64, took: 
         }
         env.clock.sleep(BACKOFF.pause(&env.rng, attempt)).await;
     }
-    Err(Failure::new(Code::NotReady, format!("no majority of {} has confirmed the rows of a job", shard.id)))
+    Err(Failure::new(Code::NotReady, format!("no quorum of {} has confirmed the rows of a job", shard.id)))
 }
 
 /// The opinion of one voter on a job.

@@ -85,7 +85,7 @@ async fn what_cannot_be_read_is_refused_and_a_list_of_nodes_is_not_needed() {
     write(IDENTITY, "version = 2\nnode = 1\n");
     let (code, message) = says(open(&env, "a"));
     assert_eq!(code, Code::Internal);
-    assert!(message.contains("identity.toml is damaged"), "{message}");
+    assert!(message.contains("identity.toml is corrupt"), "{message}");
 }
 
 /// A release that cannot read the formats of a cluster must refuse its directories as too new, not as damaged.

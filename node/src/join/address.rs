@@ -20,13 +20,12 @@ const PLACE_BYTES_MAX: usize = 64;
 /// Error in an address, or in the name of a region, a zone or a provider.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AddressError {
-    #[error("{0:?} is no HOST:PORT with a port from 1 to 65535")]
+    #[error("{0:?} is not HOST:PORT with a port from 1 to 65535")]
     Malformed(String),
     #[error("{0:?} names no host: others would not know where to find this node; advertise its name or IP address")]
     NoHost(String),
     #[error(
-        "{0:?} is every address of a machine, and so none that others can call: advertise this node's name or IP \
-         address"
+        "{0:?} is a wildcard address, which other nodes cannot connect to: advertise this node's name or IP address"
     )]
     Unspecified(String),
     #[error("{address:?} cannot be resolved: {error}; advertise a name that the others resolve, or an IP address")]
@@ -143,12 +142,12 @@ mod tests {
         let says = |address: &str| check(address).expect_err(address).to_string();
         assert!(says(":7172").starts_with("\":7172\" names no host"));
         for address in ["0.0.0.0:7172", "[::]:7172"] {
-            assert!(says(address).contains("is every address of a machine"), "{}", says(address));
+            assert!(says(address).contains("is a wildcard address"), "{}", says(address));
         }
         for address in ["", "n1", "n1:", "n1:0", "n1:70000", "n1:x", "::1:7172", "a b:1", "http://n1:7172", "n1/x:1"] {
-            assert!(says(address).contains("is no HOST:PORT"), "{}", says(address));
+            assert!(says(address).contains("is not HOST:PORT"), "{}", says(address));
         }
-        assert!(says(&format!("{}:1", "a".repeat(300))).contains("is no HOST:PORT"));
+        assert!(says(&format!("{}:1", "a".repeat(300))).contains("is not HOST:PORT"));
         for region in ["", "a\n", &"x".repeat(65)] {
             assert!(check_place(region, "", "").is_err());
         }

@@ -93,7 +93,7 @@ async fn request_join(
         match failure.kind() {
             Kind::Retry | Kind::Overloaded | Kind::Unknown | Kind::Broken => why.push(format!("{address}: {failure}")),
             Kind::Fix | Kind::NotFound | Kind::Exists | Kind::NotAllowed => {
-                let message = format!("{address} does not let this node in: {failure}");
+                let message = format!("{address} did not admit this node: {failure}");
                 return Err(Failure::new(failure.code, message));
             }
         }
@@ -137,7 +137,7 @@ pub(crate) async fn send_join(env: &Env, address: &str, request: v1::JoinRequest
 async fn record_join(data_dir: &mut DataDir, service: &NodeService, reply: v1::JoinReply) -> Result<Identity, Failure> {
     let (cluster, node) = (reply.cluster, NodeId(reply.node));
     if cluster.len() != 32 || !cluster.chars().all(|c| c.is_ascii_hexdigit()) || node == NodeId(0) {
-        let message = format!("this node was let in as {node} of cluster {cluster:?}, which cannot be");
+        let message = format!("this node was admitted as {node} of cluster {cluster:?}, which is invalid");
         return Err(Failure::new(Code::Internal, message));
     }
     tracing::info!(%node, cluster, "joined");
@@ -225,7 +225,7 @@ async fn count_free_nodes(service: &NodeService, join: &[String], if_absent: boo
         }
         if status.phase() == v1::Phase::Initialising {
             let message =
-                format!("{address} is about to begin a cluster itself: send `meridian cluster init` to one node");
+                format!("{address} is already initializing a cluster: send `meridian cluster init` to one node");
             return Err(Failure::new(Code::NotReady, message));
         }
         free.insert(status.nonce);

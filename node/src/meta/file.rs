@@ -29,13 +29,13 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 pub(super) enum FileError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is no catalogue file")]
+    #[error("it is not a catalogue file")]
     Magic,
     #[error("it has format version {0}, this binary reads version {VERSION}: run the version that wrote it")]
     Version(u32),
     #[error("it should have {expected} bytes and has {len}")]
     Length { expected: u64, len: u64 },
-    #[error("its checksum does not fit its content")]
+    #[error("its checksum does not match its content")]
     Checksum,
     #[error("it ends in the middle of a section")]
     Short,

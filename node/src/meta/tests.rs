@@ -218,7 +218,7 @@ fn a_snapshot_takes_the_place_of_everything() {
     let mut news = behind.published();
     let damaged = |meta: &mut Meta, received| matches!(meta.adopt(received)(), Err(JobError::Damaged(_)));
     stage(&bytes[..bytes.len() - 1]);
-    assert!(damaged(&mut behind, received("/data/came", 2)), "cut short");
+    assert!(damaged(&mut behind, received("/data/came", 2)), "truncated");
     stage(&bytes);
     assert!(damaged(&mut behind, received("/data/came", 3)), "another place in the log");
     assert!(damaged(&mut behind, received("/data/nothing", 2)), "not there");

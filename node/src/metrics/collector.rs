@@ -78,7 +78,7 @@ impl NodeCollector {
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let held = limits::NODE_PROPOSAL_BYTES_MAX.saturating_sub(self.budget.available_permits());
-        let help = "Bytes of proposals under way, from their arrival until they are applied";
+        let help = "Bytes of proposals in progress, from their arrival until they are applied";
         gauge(&mut encoder, "meridian_node_proposal_bytes", help, held as u64)?;
         let help = "Replicas that left service because of their files";
         gauge(&mut encoder, "meridian_node_damaged_replicas", help, self.damages.lock().len() as u64)?;
@@ -87,7 +87,7 @@ impl Collector for NodeCollector {
         let help = "Memory of the writes that are kept for readers of the change feed";
         gauge(&mut encoder, "meridian_node_change_buffer_bytes", help, self.change_buffers.bytes() as u64)?;
         let (scans, oldest) = self.scans.under_way(self.clock.now());
-        gauge(&mut encoder, "meridian_node_scans_under_way", "Reads of a shard that are under way", scans)?;
+        gauge(&mut encoder, "meridian_node_scans_under_way", "Reads of a shard that are in progress", scans)?;
         let help = "How long the oldest of them has been";
         encoder
             .encode_descriptor("meridian_node_oldest_scan_seconds", help, None, MetricType::Gauge)?

@@ -52,7 +52,7 @@ impl StorageMetrics {
         gauge("meridian_node_row_bytes", "Memory of rows that are in no file yet", &self.row_bytes);
         gauge("meridian_node_series_bytes", "Memory of the keys and the index of series", &self.series_bytes);
         gauge("meridian_node_memory_limit_bytes", "Memory that this process may use", &self.memory_limit_bytes);
-        gauge("meridian_node_memory_short", "1 while new series are refused for lack of memory", &self.memory_short);
+        gauge("meridian_node_memory_short", "1 while new series are rejected for lack of memory", &self.memory_short);
         gauge("meridian_node_file_bytes", "Bytes of blocks and series tables", &self.file_bytes);
         gauge("meridian_node_blocks", "Block files", &self.blocks);
         registry.register_with_unit("meridian_node_flush", "Time of a flush", Unit::Seconds, self.flush.clone());

@@ -65,16 +65,16 @@ impl NodeService {
         let replication = u8::try_from(copies).unwrap_or(u8::MAX);
         let founding = FoundingSpec { nodes: request.nodes, shards: request.shards, replication, admin_token };
         let (answer, answered) = oneshot::channel();
-        let busy = || Failure::new(Code::NotReady, "a cluster is about to begin here already: see what came of it");
+        let busy = || Failure::new(Code::NotReady, "a cluster is already being initialized here: check the result");
         self.begin.try_send(InitRequest { founding, if_absent: request.if_absent, answer }).map_err(|_| busy())?;
         answered.await.map_err(|_| busy())??;
         let at = self.env.clock.now() + INIT_MAX;
-        let late = |_| Failure::new(Code::Unknown, "the cluster is about to begin here, but has not yet: see later");
+        let late = |_| Failure::new(Code::Unknown, "the cluster is still being initialized here: check again later");
         deadline(&*self.env.clock, at, self.first_node()).await.map_err(late)?
     }
 
     async fn first_node(&self) -> Result<v1::InitClusterReply, Failure> {
-        let stopped = || Failure::new(Code::Unknown, "the node stops");
+        let stopped = || Failure::new(Code::Unknown, "the node is shutting down");
         let mut phases = self.phases();
         let phase = phases.wait_for(|phase| matches!(phase, Phase::Member(..))).await.map_err(|_| stopped())?.clone();
         let Phase::Member(node, _) = phase else { return Err(stopped()) };
@@ -89,8 +89,8 @@ impl NodeService {
         if request.protocol != PROTOCOL_VERSION {
             let found = request.protocol;
             let message = format!(
-                "the node that asks to join speaks protocol version {found}, this one {PROTOCOL_VERSION}: run the same \
-                 version of meridian everywhere"
+                "the joining node speaks protocol version {found}, this one {PROTOCOL_VERSION}: run the same version \
+                 of meridian everywhere"
             );
             return Err(plain(Failure::new(Code::WrongVersion, message)));
         }
@@ -103,7 +103,7 @@ impl NodeService {
         };
         if !request.cluster.is_empty() && request.cluster != *node.cluster {
             let message = format!(
-                "the node that asks belongs to cluster {}, and {} at {} to cluster {}: correct its --join",
+                "the joining node belongs to cluster {}, and {} at {} to cluster {}: correct its --join",
                 request.cluster, node.id, self.advertised.data_address, node.cluster
             );
             return Err(plain(Failure::new(Code::WrongCluster, message)));
@@ -113,13 +113,13 @@ impl NodeService {
         }
         if !node.catalogue().nodes().contains_key(&node.id) {
             // This node must get the first id, and has not got it yet.
-            return Err(plain(Failure::new(Code::NotReady, "the cluster is about to begin here: ask again")));
+            return Err(plain(Failure::new(Code::NotReady, "the cluster is being initialized here: retry")));
         }
         let (newest, written) = (ClusterVersion::from_number(request.newest), node.catalogue().cluster_version());
         if newest < written {
             let message = format!(
-                "the node that asks runs {newest}, which cannot read the formats of {written} that this cluster \
-                 writes: install {written} or a later one there"
+                "the joining node runs {newest}, which does not support cluster version {written}: install {written} \
+                 or a later one there"
             );
             return Err(plain(Failure::new(Code::WrongVersion, message)));
         }
@@ -133,8 +133,8 @@ impl NodeService {
 
 fn cluster_exists(address: &str, node: &Node) -> Failure {
     let message = format!(
-        "{address} is {} of cluster {} already: `meridian cluster init` is sent once, to one node; the others join by \
-         themselves. See `meridian cluster status`",
+        "{address} is {} of cluster {} already: `meridian cluster init` is sent once, to one node; the others join \
+         automatically. See `meridian cluster status`",
         node.id, node.cluster
     );
     Failure::new(Code::ClusterExists, message)
@@ -184,7 +184,7 @@ impl Node {
 
 /// Checks the record that a joining node sends.
 fn check_node(node: Option<v1::Node>) -> Result<v1::Node, Failure> {
-    let node = node.ok_or_else(|| Failure::new(Code::BadRequest, "the node that asks says nothing of itself"))?;
+    let node = node.ok_or_else(|| Failure::new(Code::BadRequest, "the joining node did not identify itself"))?;
     address::check_node(&node)?;
     Ok(node)
 }
@@ -195,9 +195,8 @@ async fn check_reachable(env: &Env, own: NodeId, at: &v1::Node, nonce: u64) -> R
     let end = clock.now() + REACH_MAX;
     let unreachable = |what: &str, address: &str, why: &str| {
         let message = format!(
-            "{own} cannot reach the node that asks to join at {address}, which it tells as its {what} address: {why}. \
-             Tell it with --advertise under which host the other nodes reach it, and see that no firewall is between \
-             them"
+            "{own} cannot reach the joining node at {address}, which it advertises as its {what} address: {why}. Set \
+             --advertise to a host that the other nodes can reach, and check for firewalls between them"
         );
         Failure::new(Code::Unreachable, message).retry_after_ms(500)
     };
@@ -213,8 +212,8 @@ async fn check_reachable(env: &Env, own: NodeId, at: &v1::Node, nonce: u64) -> R
     if status.nonce != nonce {
         let who = if status.node == 0 { "another node".to_owned() } else { NodeId(status.node).to_string() };
         let message = format!(
-            "at {}, which the node that asks to join tells as its own address, {own} finds {who}: tell it with \
-             --advertise under which host the other nodes reach it, and give each node addresses of its own",
+            "at {}, which the joining node advertises as its own address, {own} finds {who}: set --advertise to a \
+             host that the other nodes can reach, and give each node addresses of its own",
             at.data_address
         );
         return Err(Failure::new(Code::BadRequest, message));

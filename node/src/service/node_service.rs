@@ -133,8 +133,8 @@ impl NodeService {
     pub(super) fn not_initialised(&self) -> Failure {
         let message = self.absence().unwrap_or_else(|| {
             format!(
-                "this node belongs to no cluster yet: begin one with `meridian cluster init --server {} --nodes N`, \
-                 or start it with --join HOST:PORT of a node of the cluster that it is to join",
+                "this node belongs to no cluster yet: create one with `meridian cluster init --server {} --nodes N`, \
+                 or start it with --join HOST:PORT of a node in an existing cluster",
                 self.advertised.data_address
             )
         });
@@ -156,7 +156,7 @@ impl NodeService {
     pub(crate) fn ready(&self) -> Result<(), String> {
         match self.phase() {
             Phase::Waiting(why) => Err(self.absence().unwrap_or_else(|| format!("not initialised: {why}"))),
-            Phase::Initialising => Err("the cluster is about to begin here".into()),
+            Phase::Initialising => Err("the cluster is being initialized here".into()),
             Phase::Stopping(_) => Err("stopping".into()),
             Phase::Member(_, since) if self.env.clock.now() < since + self.settle_time => {
                 Err("it has just started".into())
@@ -300,7 +300,7 @@ fn caught_up(node: &Node, is_certain: bool) -> Result<(), String> {
             continue;
         }
         if status.leader.is_none() {
-            return Err(format!("{group} has no leader that is known here"));
+            return Err(format!("{group} has no known leader"));
         }
         let next = |index: Option<meridian_types::LogIndex>| index.map_or(0, |index| index.0 + 1);
         let lag = next(status.committed).saturating_sub(next(status.applied));

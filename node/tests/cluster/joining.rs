@@ -75,7 +75,7 @@ async fn a_cluster_begins_once() {
     stray.advertise.raft = "127.0.0.1:1".into();
     let second = start(&env, stray).await;
     let waits = until(&env, &second.at.data, |s| s.waits_for.contains("Raft address")).await;
-    assert!(waits.waits_for.contains("cannot reach the node that asks to join at 127.0.0.1:1"), "{}", waits.waits_for);
+    assert!(waits.waits_for.contains("cannot reach the joining node at 127.0.0.1:1"), "{}", waits.waits_for);
     let elsewhere = init(&env, &second.at.data, 1, 1).await.expect_err("there is one");
     assert_eq!(elsewhere.code, Code::ClusterExists);
     assert!(elsewhere.message.contains("n1 of cluster"), "{elsewhere}");
@@ -87,7 +87,7 @@ async fn a_cluster_begins_once() {
 async fn addresses_that_nobody_can_call_are_refused_at_the_start() {
     let (env, dir) = (env(), dir());
     for (address, says) in
-        [(":7172", "names no host"), ("0.0.0.0:7172", "every address of a machine"), ("n1", "is no HOST:PORT")]
+        [(":7172", "names no host"), ("0.0.0.0:7172", "a wildcard address"), ("n1", "is not HOST:PORT")]
     {
         let mut config = config(dir.path(), anywhere(), "a", &[]);
         config.advertise.data = address.into();
@@ -101,7 +101,7 @@ async fn addresses_that_nobody_can_call_are_refused_at_the_start() {
     config.advertise.data = first.at.data.replace("127.0.0.1", "localhost");
     let failure = start(&env, config).await.refused(&env).await;
     assert_eq!(failure.code, Code::BadRequest);
-    assert!(failure.message.contains("n1 finds n1: tell it with --advertise"), "{failure}");
+    assert!(failure.message.contains("n1 finds n1: set --advertise"), "{failure}");
     first.stop().await;
 }
 
@@ -222,19 +222,14 @@ async fn a_directory_joins_once_and_strangers_are_refused() {
     let says = format!("speaks protocol version 7, this one {PROTOCOL_VERSION}: run the same version");
     refused(old, Code::WrongVersion, &says).await;
     let previous = v1::JoinRequest { newest: 0, ..good.clone() };
-    let says = format!("runs 0.1, which cannot read the formats of {}", ClusterVersion::NEWEST);
+    let says = format!("runs 0.1, which does not support cluster version {}", ClusterVersion::NEWEST);
     refused(previous, Code::WrongVersion, &says).await;
     let foreign = v1::JoinRequest { cluster: "5f".repeat(16), ..good.clone() };
     refused(foreign, Code::WrongCluster, "belongs to cluster 5f5f").await;
     refused(join_request(&second.at, nonce ^ 1), Code::BadRequest, "n1 finds another node").await;
-    refused(v1::JoinRequest { node: None, ..good.clone() }, Code::BadRequest, "says nothing of itself").await;
+    refused(v1::JoinRequest { node: None, ..good.clone() }, Code::BadRequest, "did not identify itself").await;
     let nowhere = Addresses { data: "127.0.0.1:1".into(), ..second.at.clone() };
-    refused(
-        join_request(&nowhere, nonce),
-        Code::Unreachable,
-        "n1 cannot reach the node that asks to join at 127.0.0.1:1",
-    )
-    .await;
+    refused(join_request(&nowhere, nonce), Code::Unreachable, "n1 cannot reach the joining node at 127.0.0.1:1").await;
     let hostless = Addresses { http: ":7174".into(), ..second.at.clone() };
     refused(join_request(&hostless, nonce), Code::BadRequest, "names no host").await;
     let to_nobody = admin(&env, &second.at.data).join(good).await.expect_err("it is in no cluster itself");

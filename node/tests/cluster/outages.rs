@@ -77,7 +77,7 @@ async fn a_lost_majority_is_named_with_its_shard_and_nodes() {
         cluster.scan(&context, &[ShardId(1)], database, &plan),
         cluster.delete(&context, Deletion { shard: ShardId(2), database, request, pending_from: 0, selection }),
     );
-    assert_eq!(read.expect_err("no quorum").message, "s1 has no majority: n2 and n3 are down");
-    assert_eq!(changed.expect_err("no quorum").message, "s2 has no majority: n2 and n3 are down");
+    assert_eq!(read.expect_err("no quorum").message, "s1 has lost quorum: n2 and n3 are down");
+    assert_eq!(changed.expect_err("no quorum").message, "s2 has lost quorum: n2 and n3 are down");
     nodes.remove(0).stop().await;
 }

@@ -121,7 +121,7 @@ pub fn parse_origin(text: &str) -> Result<String, String> {
     match (scheme, host.rsplit_once(':')) {
         _ if origin == "*" => Ok(origin),
         _ if scheme.is_empty() || !is_host => {
-            Err(format!("{text:?} is no origin: use one such as https://grafana.example.org:3000, or *"))
+            Err(format!("invalid origin {text:?}: use one such as https://grafana.example.org:3000, or *"))
         }
         ("http", Some((host, "80"))) | ("https", Some((host, "443"))) => Ok(format!("{scheme}://{host}")),
         _ => Ok(origin),

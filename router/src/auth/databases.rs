@@ -27,7 +27,7 @@ impl Authorizer {
     ) -> Result<Arc<Map>, Failure> {
         let (database, _) = split_policy(name);
         if !database_name_is_valid(database) {
-            let text = format!("{:?} is no database name: use {DATABASE_NAMES}", clip(database, 80));
+            let text = format!("invalid database name {:?}: use {DATABASE_NAMES}", clip(database, 80));
             return Err(Failure::new(Code::BadRequest, text));
         }
         let map = self.map(context).await?;

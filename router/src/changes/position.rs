@@ -66,8 +66,8 @@ impl FeedStart {
             word if word.eq_ignore_ascii_case("start") => Ok(Self::Start),
             text => FeedPosition::from_text(text).map(Self::After).ok_or_else(|| {
                 let text = format!(
-                    "after is {:?}, which is no position, or was changed or cut short: use `now`, `start`, or the text \
-                     of a position event",
+                    "after is {:?}, which is not a valid position, or was modified or truncated: use `now`, `start`, \
+                     or the text of a position event",
                     clip(text, 32)
                 );
                 Failure::new(Code::BadRequest, text)
@@ -95,10 +95,12 @@ impl FeedPosition {
     ) -> Result<BTreeMap<ShardId, ShardPosition>, Failure> {
         if self.cluster != cluster {
             let theirs = clip(&self.cluster, 64);
-            return Err(gone(format!("the position is of cluster {theirs:?}, and this is cluster {cluster:?}")));
+            return Err(gone(format!("the position belongs to cluster {theirs:?}, and this is cluster {cluster:?}")));
         }
         if self.database != database.0 {
-            return Err(gone("the position is of another database or policy, or of a dropped one of this name".into()));
+            return Err(gone(
+                "the position belongs to another database or policy, or of a dropped one of this name".into(),
+            ));
         }
         if let Some(theirs) = self.measurement.as_deref().filter(|theirs| Some(*theirs) != measurement) {
             return Err(gone(format!("the position covers only the measurement {:?}", clip(theirs, 100))));

@@ -57,7 +57,7 @@ struct TokenMessage {
 pub(super) enum TokenError {
     #[error("has {0} bytes, over the limit of {TOKEN_BYTES_MAX}")]
     TooLong(usize),
-    #[error("is malformed, or was changed or cut short")]
+    #[error("is malformed, or was modified or truncated")]
     Malformed,
     #[error("has format {0}, and this router reads format {FORMAT_VERSION}")]
     OtherFormat(u8),

@@ -279,7 +279,7 @@ mod tests {
         let reason = "the line has no measurement before its tags or fields: begin it with a name";
         assert_eq!(
             failed(3..5),
-            format!("why; besides, 2 of 900 rows were refused; the first is row 3: {reason}; row 4: {reason}")
+            format!("why; besides, 2 of 900 rows were rejected; the first is row 3: {reason}; row 4: {reason}")
         );
         let long = failed(0..800);
         assert!(long.ends_with("; and more") && long.contains("800 of 900 rows"), "{long}");

@@ -84,7 +84,7 @@ fn check_replicas(
         None => return Err(Failure::new(Code::NoGroup, format!("{to} has no replica of {shard}"))),
     };
     let Some((leader, state)) = leader else {
-        let text = format!("{shard} has no leader that could hand over: a majority of its replicas must be up");
+        let text = format!("{shard} has no leader that could hand over: a quorum of its replicas must be up");
         return Err(Failure::new(Code::NoLeader, text));
     };
     if leader == to {

@@ -127,9 +127,9 @@ fn partial_failure(stored: &WriteSummary) -> Option<Failure> {
     let (refused, rows) = (stored.refused.total(), stored.rows);
     let first = stored.refused.first().first()?;
     let were = if refused == 1 { "was" } else { "were" };
-    let rest = if refused == rows { "nothing is stored".into() } else { format!("{} are stored", rows - refused) };
+    let rest = if refused == rows { "nothing was written".into() } else { format!("{} are stored", rows - refused) };
     let Refusal { number, reason, .. } = first;
-    let text = format!("{refused} of {rows} lines {were} refused and {rest}; the first is line {number}: {reason}");
+    let text = format!("{refused} of {rows} lines {were} rejected and {rest}; the first is line {number}: {reason}");
     Some(Failure::new(Code::PartlyRefused, text))
 }
 

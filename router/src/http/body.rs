@@ -44,7 +44,7 @@ pub(super) enum Encoding {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BodyError {
     /// The encoding is not supported.
-    #[error("Content-Encoding {0:?} is not served: use gzip or identity")]
+    #[error("Content-Encoding {0:?} is not supported: use gzip or identity")]
     Encoding(String),
     /// The body is over the limit for one request.
     #[error("the body has over {max} bytes: send less at a time", max = limits::REQUEST_BYTES_MAX)]
@@ -65,10 +65,10 @@ pub(super) enum BodyError {
     #[error("the body has over {MEMBERS_MAX} gzip members: compress it as a whole")]
     Members,
     /// The body is no gzip data, or is cut off or damaged.
-    #[error("the body is no whole gzip: {0}; check Content-Encoding, and that nothing cut it")]
+    #[error("the gzip body is truncated or corrupt: {0}; check Content-Encoding, and that the whole body was sent")]
     Gzip(std::io::Error),
     /// The connection broke or was too slow.
-    #[error("the body did not arrive, and nothing of it is stored: {0}; send it again")]
+    #[error("the body did not arrive, and nothing was written: {0}; send it again")]
     Cut(String),
     /// The byte budget of this router is exhausted.
     #[error("{0}")]
@@ -105,7 +105,7 @@ pub(super) fn check_snappy(headers: &HeaderMap) -> Result<(), Failure> {
         return Ok(());
     }
     let name = String::from_utf8_lossy(name);
-    Err(Failure::new(Code::BadRequest, format!("Content-Encoding {:?} is not served: use snappy", clip(&name, 64))))
+    Err(Failure::new(Code::BadRequest, format!("Content-Encoding {:?} is not supported: use snappy", clip(&name, 64))))
 }
 
 /// Returns the content type in lower case. It is empty if there is none.
@@ -170,7 +170,7 @@ pub(super) async fn receive(
 ) -> Result<(Bytes, Reservation), BodyError> {
     let mut held = router.writes.budget.hold();
     let arriving = collect(content_length(headers), body, &router.buffers, &mut held);
-    let late = |_| BodyError::Cut("the time for the request was over before its end".into());
+    let late = |_| BodyError::Cut("the request timed out before the body ended".into());
     let bytes = deadline(&*router.env.clock, context.deadline, arriving).await.map_err(late)??;
     router.metrics.body_bytes.inc_by(bytes.len() as u64);
     Ok((bytes, held))

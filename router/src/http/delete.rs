@@ -85,9 +85,9 @@ impl DeleteBody {
 /// Reason why a body is no valid delete.
 #[derive(Debug, thiserror::Error)]
 enum DeleteBodyError {
-    #[error("the body has {0} bytes, over the limit of {BODY_BYTES_MAX} a delete: use fewer or shorter conditions")]
+    #[error("the body has {0} bytes, over the limit of {BODY_BYTES_MAX} per delete: use fewer or shorter conditions")]
     TooLarge(usize),
-    #[error("the body is no JSON like {{\"start\": TIME, \"stop\": TIME, \"predicate\": TEXT}}: {0}")]
+    #[error("the body is not JSON of the form {{\"start\": TIME, \"stop\": TIME, \"predicate\": TEXT}}: {0}")]
     NotJson(#[from] serde_json::Error),
     #[error("{0}")]
     Key(Failure),
@@ -230,8 +230,8 @@ mod tests {
     #[test]
     fn what_names_nothing_is_refused_with_its_part() {
         let day = |text: &str| between(text, "2026-01-02T00:00:00Z");
-        assert!(parsed("").starts_with("E0001: the body is no JSON like {\"start\": TIME"), "{}", parsed(""));
-        assert!(parsed("[1]").starts_with("E0001: the body is no JSON"));
+        assert!(parsed("").starts_with("E0001: the body is not JSON of the form {\"start\": TIME"), "{}", parsed(""));
+        assert!(parsed("[1]").starts_with("E0001: the body is not JSON"));
         assert_eq!(
             parsed(r#"{"start":"2026-01-01T00:00:00Z"}"#),
             "E0001: \"stop\" is missing: give \"start\" and \"stop\" in RFC 3339, such as 2026-01-31T12:00:00Z"
@@ -248,8 +248,12 @@ mod tests {
             parsed(&format!(r#"{{"start":"2026-01-01T00:00:00Z","stop":"2026-01-02T00:00:00Z","predicate":{text:?}}}"#))
         };
         assert!(predicate("a=\"b\" OR c=\"d\"").contains("OR at byte 7"), "{}", predicate("a=\"b\" OR c=\"d\""));
-        assert!(predicate("_measurement=\"\"").starts_with("E0001: \"\" is no name for measurements"));
-        assert!(predicate("\"\"=\"\"").starts_with("E0001: \"\" is no name for tags"), "{}", predicate("\"\"=\"\""));
+        assert!(predicate("_measurement=\"\"").starts_with("E0001: invalid measurement name \"\""));
+        assert!(
+            predicate("\"\"=\"\"").starts_with("E0001: \"\" is an invalid name for tags"),
+            "{}",
+            predicate("\"\"=\"\"")
+        );
         let many = vec!["a=b"; 65].join(" AND ");
         assert!(predicate(&many).starts_with("E0003: 65 matchers are over the limit of 64"));
         assert!(parsed(&" ".repeat(BODY_BYTES_MAX + 1)).starts_with("E0003: the body has"));

@@ -191,8 +191,9 @@ fn parse(
     if kind.starts_with("application/vnd.flux") || !text.trim_start().starts_with('{') {
         return Ok((FluxQuery { text: text.to_owned(), ..FluxQuery::default() }, None));
     }
-    let keys = serde_json::from_str(text)
-        .map_err(|error| bad_request(format!("the body is no query: {error}; send {{\"query\": \"from(…)\"}}")))?;
+    let keys = serde_json::from_str(text).map_err(|error| {
+        bad_request(format!("the body is not a valid query: {error}; send {{\"query\": \"from(…)\"}}"))
+    })?;
     let asked = QueryBody::read(keys, ignored)?;
     if asked.language.as_deref().is_some_and(|language| !matches!(language, "" | "flux")) {
         return Err(bad_request("only \"type\": \"flux\" is served here: send InfluxQL to /query".into()));

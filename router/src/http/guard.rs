@@ -42,7 +42,7 @@ pub(super) async fn guard(router: &HttpState, rule: Rule, mut request: Request, 
         Ok(()) if required == Requirement::Unserved => nothing_here(rule, &uri),
         // A write that really is empty succeeds, because clients test their connection with it.
         Ok(()) if lacks_length && connection.has_undeclared_body(&*router.env.clock).await => {
-            let message = "the request has a body but no Content-Length, so nothing is stored: add that header";
+            let message = "the request has a body but no Content-Length, so nothing was written: add that header";
             refusal(rule.errors, request.headers(), Failure::new(Code::BadRequest, message))
         }
         Ok(()) => run_handler(router, rule, caller, request, next).await,

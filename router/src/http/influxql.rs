@@ -129,7 +129,7 @@ fn parse(parameters: &mut Parameters<'_>, headers: &HeaderMap, method: &Method) 
     }
     // The client for Go sends null if a query has no values.
     let values: Option<BTreeMap<_, _>> = serde_json::from_str(parameters.given("params").unwrap_or("null"))
-        .map_err(|error| bad_request(format!("params are no JSON object: {error}")))?;
+        .map_err(|error| bad_request(format!("params is not a JSON object: {error}")))?;
     // Like InfluxDB, take the default in place of a size that is not a number of rows.
     let chunk_size = parameters.count("chunk_size").ok().map(Option::unwrap_or_default);
     let chunk_size = chunk_size.unwrap_or_else(|| {
@@ -176,7 +176,7 @@ fn epoch(parameters: &Parameters<'_>, format: Format) -> Result<Option<i64>, Fai
         "m" => 60 * 1_000_000_000,
         "h" => 3_600 * 1_000_000_000,
         other => {
-            return Err(bad_request(format!("epoch {:?} is not known: use one of ns u ms s m h", clip(other, 32))));
+            return Err(bad_request(format!("epoch {:?} is invalid: use one of ns u ms s m h", clip(other, 32))));
         }
     }))
 }

@@ -11,8 +11,8 @@ pub(super) fn session(key: &[u8]) -> Result<SessionId, Failure> {
     let refused = || {
         let seen = String::from_utf8_lossy(key);
         let text = format!(
-            "Idempotency-Key {:?} is no UUIDv7 of now: make a new one for each request, and send it again with its \
-             repetitions, such as 01890a5d-ac96-774b-bcce-b302099a8057",
+            "Idempotency-Key {:?} is not a current UUIDv7: generate one per request, and reuse it for retries, such \
+             as 01890a5d-ac96-774b-bcce-b302099a8057",
             clip(&seen, 64)
         );
         Failure::new(Code::BadRequest, text)

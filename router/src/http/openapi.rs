@@ -148,7 +148,7 @@ fn add_form(operation: &mut Operation) {
     let form = form.build();
     if !form.properties.is_empty() {
         let body = RequestBodyBuilder::new()
-            .description(Some("The query parameters, in place of those in the URL."))
+            .description(Some("The query parameters, instead of those in the URL."))
             .content("application/x-www-form-urlencoded", Content::new(Some(form)));
         operation.request_body = Some(RefOr::T(body.build()));
     }

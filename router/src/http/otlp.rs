@@ -114,7 +114,7 @@ fn encoding(headers: &HeaderMap) -> Result<OtlpEncoding, Failure> {
         PROTOBUF => Ok(OtlpEncoding::Protobuf),
         "application/json" => Ok(OtlpEncoding::Json),
         other => Err(bad_request(format!(
-            "Content-Type {:?} is not served: use {PROTOBUF} or application/json",
+            "Content-Type {:?} is not supported: use {PROTOBUF} or application/json",
             clip(other, 100)
         ))),
     }

@@ -58,7 +58,7 @@ struct UnservedShard {
     get, path = "/ping", tag = "Cluster", params(Ping),
     responses(
         (status = 200, description = "The answer with `verbose`.", body = Pong),
-        (status = 204, description = "The router runs.",
+        (status = 204, description = "The router is running.",
             headers(("X-Influxdb-Version" = String), ("X-Meridian-Version" = String))),
         (status = 400, description = "`verbose` is given twice.", body = String),
     ),
@@ -75,7 +75,7 @@ pub(super) async fn ping(Query(ping): Query<Ping>) -> Response {
 /// Liveness check: answers as long as the process runs.
 #[utoipa::path(
     get, path = "/health", tag = "Cluster",
-    responses((status = 200, description = "The router runs.", body = Liveness)),
+    responses((status = 200, description = "The router is running.", body = Liveness)),
 )]
 pub(super) async fn health() -> Response {
     Json(Liveness { name: "meridian", status: "pass", version: VERSION }).into_response()

@@ -245,7 +245,7 @@ fn sample_query(query: ReadQuery) -> Result<SampleQuery, Failure> {
             1 => MatchOp::NotEq,
             2 => MatchOp::Re,
             3 => MatchOp::NotRe,
-            other => return Err(bad_request(format!("matcher type {other} is not known: use EQ, NEQ, RE or NRE"))),
+            other => return Err(bad_request(format!("matcher type {other} is invalid: use EQ, NEQ, RE or NRE"))),
         };
         matchers.push((matcher.name, operator, matcher.value));
     }

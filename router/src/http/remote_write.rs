@@ -106,7 +106,7 @@ fn version(headers: &HeaderMap) -> Result<RemoteWriteVersion, Failure> {
     let found = versions.into_iter().find(|version| is_protobuf && version.message_name().eq_ignore_ascii_case(named));
     found.ok_or_else(|| {
         bad_request(format!(
-            "Content-Type {:?} is not served: use {}, with proto={first} or proto={second}",
+            "Content-Type {:?} is not supported: use {}, with proto={first} or proto={second}",
             clip(&content_type, 100),
             body::PROTOBUF
         ))

@@ -31,7 +31,7 @@ struct StatusResponse {
     cluster: ClusterRecord,
     /// True if the verdict names no problem.
     healthy: bool,
-    /// The moves under way, and the last ones that have ended. Null if the catalogue does not answer.
+    /// The moves in progress, and the last ones that have ended. Null if the catalogue does not answer.
     moves: Option<Vec<MoveRecord>>,
     /// Milliseconds since the router began to ask the nodes.
     age_ms: u64,
@@ -39,7 +39,7 @@ struct StatusResponse {
 
 /// Returns the status of the cluster.
 ///
-/// Answers without a majority, too. All callers share one poll of the nodes every two seconds.
+/// Answers without quorum, too. All callers share one poll of the nodes every two seconds.
 #[utoipa::path(
     get,
     path = "/api/status",

@@ -164,7 +164,7 @@ fn target(dialect: Dialect, uri: &Uri) -> Result<WriteTarget, Failure> {
         (Dialect::V2, text) => (Precision::from_v2(text), "ns us ms s"),
     };
     let precision = precision.ok_or_else(|| {
-        bad_request(format!("precision {:?} is not known: use one of {units}", clip(parameters.text("precision"), 32)))
+        bad_request(format!("precision {:?} is invalid: use one of {units}", clip(parameters.text("precision"), 32)))
     })?;
     Ok(WriteTarget { database, precision: Some(precision), guesses_units: false, ignored })
 }
@@ -185,7 +185,7 @@ fn target_v3(uri: &Uri) -> Result<WriteTarget, Failure> {
         "second" => Precision::Seconds,
         _ => Precision::from_v2(text).ok_or_else(|| {
             let units = "auto nanosecond microsecond millisecond second";
-            bad_request(format!("precision {:?} is not known: use one of {units}", clip(text, 32)))
+            bad_request(format!("precision {:?} is invalid: use one of {units}", clip(text, 32)))
         })?,
     };
     Ok(WriteTarget { database, precision: Some(precision), guesses_units: text == "auto", ignored })
@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(read(Dialect::V1, "bucket=b&db=d&precision="), Ok(("d".into(), None)));
         assert_eq!(read(Dialect::V2, "bucket=b&db=d&precision=ms"), Ok(("b".into(), Some(Precision::Millis))));
         assert_eq!(read(Dialect::V1, "bucket=b&rp=r&precision=m"), Ok(("b/r".into(), Some(Precision::Minutes))));
-        let unknown = "precision \"m\" is not known: use one of ns us ms s";
+        let unknown = "precision \"m\" is invalid: use one of ns us ms s";
         assert_eq!(read(Dialect::V2, "bucket=b&precision=m"), Err(unknown.into()));
         assert_eq!(read(Dialect::V2, ""), Err("the query names no database: add bucket=NAME".into()));
         assert_documented("post", "/write", PARAMETERS.used);

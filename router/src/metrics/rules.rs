@@ -31,7 +31,7 @@ impl RuleMetrics {
         registry.register("errors", "Evaluations of rules that have failed", self.errors.clone());
         registry.register("skipped", "Times for which a group was never evaluated", self.skipped.clone());
         registry.register("alerts_sent", "Alerts that an Alertmanager has taken", self.alerts_sent.clone());
-        let dropped = "Alerts that were refused, or had no Alertmanager or no room in its queue";
+        let dropped = "Alerts that were rejected, or had no Alertmanager or no room in its queue";
         registry.register("alerts_dropped", dropped, self.alerts_dropped.clone());
         registry.register(
             "send_errors",

@@ -51,7 +51,7 @@ impl OpenAnswer {
             match self.answer.parts.try_next().await? {
                 Some(SqlPart::Data(messages)) => self.messages = messages,
                 Some(SqlPart::End(completion)) => self.completion = Some(completion),
-                Some(SqlPart::Description(_)) | None => return Err(violation("the answer has broken off")),
+                Some(SqlPart::Description(_)) | None => return Err(violation("the result was truncated")),
             }
         }
         let (mut end, mut count) = (0, 0);

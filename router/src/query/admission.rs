@@ -107,7 +107,7 @@ impl QueryAdmission {
                 biased;
                 killed = ticket.killed() => return Err(killed),
                 slot = deadline(&*self.clock, until, self.slots.acquire()) => {
-                    slot.map_err(|_| overloaded("this one has waited for all of its timeout"))?.ok()
+                    slot.map_err(|_| overloaded("this query timed out in the queue"))?.ok()
                 }
             };
             self.listed.lock().entry(id).and_modify(|listed| listed.is_queued = false);
@@ -190,7 +190,7 @@ impl Drop for QueryTicket<'_> {
 
 fn overloaded(why: &str) -> Failure {
     let running = limits::QUERIES_RUNNING_MAX;
-    let text = format!("this router runs {running} queries, and {why}: send again later, or through another");
+    let text = format!("this router runs {running} queries, and {why}: retry later, or through another");
     Failure::new(Code::Overloaded, text).retry_after_ms(RETRY_AFTER_MS)
 }
 
@@ -227,7 +227,7 @@ mod tests {
             third
         });
         assert!(first.is_ok());
-        assert!(second.expect_err("no slot").message.contains("all of its timeout"));
+        assert!(second.expect_err("no slot").message.contains("timed out in the queue"));
         assert!(third.expect_err("no place").message.contains("queue of 4096 is full"));
         assert_eq!((admission.queued(), admission.list(None).len()), (0, limits::QUERIES_RUNNING_MAX));
     }

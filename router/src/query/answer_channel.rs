@@ -59,7 +59,7 @@ pub(crate) fn answer_channel<T: Send + 'static>(
     };
     let failure = ended.into_stream().filter_map(async |outcome| match outcome {
         Ok(outcome) => outcome.err().map(Err),
-        Err(_) => Some(Err(broken_off("the router has stopped before the end of the answer: ask again"))),
+        Err(_) => Some(Err(broken_off("the router has stopped before the end of the answer: retry"))),
     });
     (sender, ReceiverStream::new(sent).map(Ok).chain(failure).boxed())
 }
@@ -78,8 +78,8 @@ impl<T> AnswerSender<T> {
             let now = self.clock.now();
             if self.deadline() <= now {
                 return Err(broken_off(
-                    "the query took longer than its timeout: ask for less, or allow it more time by the router's \
-                     query_timeout or the client's own",
+                    "the query took longer than its timeout: query less data, or raise the router's query_timeout or \
+                     the client's own",
                 ));
             }
             until = self.deadline().max(now + RECHECK_MIN);
@@ -128,7 +128,7 @@ fn broken_off(why: &str) -> Failure {
 }
 
 fn client_gone() -> Failure {
-    broken_off("the client has gone away")
+    broken_off("the client has disconnected")
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ impl<'a> CheckedMap<'a> {
         self.ask();
         let newest = match &mut self.newest {
             Newest::Asked(asked) => {
-                let stopped = |_| Failure::new(Code::Unreachable, "this router is about to stop: ask another");
+                let stopped = |_| Failure::new(Code::Unreachable, "this router is shutting down: ask another");
                 asked.await.map_err(stopped).flatten().flatten()
             }
             Newest::Version(version) if *version > self.map.version => {

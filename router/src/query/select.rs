@@ -69,7 +69,7 @@ impl Query for v1::Select {
             && newer.version > driver.map.map().version
             && !is_planned_alike(&newer, &query, &database, &plan)
         {
-            return Err(Failure::new(Code::StaleCatalogue, "the database has changed meanwhile: ask again"));
+            return Err(Failure::new(Code::StaleCatalogue, "the database has changed meanwhile: retry"));
         }
         let header = query.steps.as_ref().map_or_else(|| gather::header(&plan), |steps| steps.header(&plan));
         let rows = rows.send_all(driver, plan, header).await?;

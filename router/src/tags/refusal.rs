@@ -16,19 +16,19 @@ const LIST_BYTES_MAX: usize = 400;
 pub(super) fn text(request: TagRequest<'_>, name: &str, is_field: bool, tags: &Tags) -> String {
     let quoted = |name| format!("{:?}", clip(name, NAME_BYTES_MAX));
     let Some(measurement) = request.measurement() else {
-        return format!("{} is no tag of any measurement in this database: names are case-sensitive", quoted(name));
+        return format!("{} is not a tag of any measurement in this database: names are case-sensitive", quoted(name));
     };
     let (name_quoted, measurement) = (quoted(name), quoted(measurement));
     if !is_field {
-        return format!("{name_quoted} is no tag of {measurement}: {}", list(tags));
+        return format!("{name_quoted} is not a tag of {measurement}: {}", list(tags));
     }
     let matcher = request.matchers().iter().find(|matcher| matcher.tag() == name);
     let instead = match (request, matcher) {
         (TagRequest::Delete(_), _) => format!("a delete takes conditions on tags only; {}", list(tags)),
-        (TagRequest::Query(_), None) => format!("groups are told apart by tags; {}", list(tags)),
+        (TagRequest::Query(_), None) => format!("only tags can be grouped by; {}", list(tags)),
         (TagRequest::Query(_), Some(matcher)) => as_field_condition(matcher),
     };
-    format!("{name_quoted} is a field of {measurement}, and no tag: {instead}")
+    format!("{name_quoted} is a field of {measurement}, not a tag: {instead}")
 }
 
 /// Lists the tags of the measurement.
@@ -90,11 +90,11 @@ mod tests {
         let two = tags(&["az", "host"], false);
         assert_eq!(
             message(MatchOp::Eq, "a", "state", false, &two),
-            "\"state\" is no tag of \"web\": its tags are az, host"
+            "\"state\" is not a tag of \"web\": its tags are az, host"
         );
         assert_eq!(
             message(MatchOp::Eq, "a", "state", false, &tags(&[], false)),
-            "\"state\" is no tag of \"web\": its series have no tags"
+            "\"state\" is not a tag of \"web\": its series have no tags"
         );
         for (op, value, instead) in [
             (MatchOp::NotEq, "ok", "write state<>ok for its values"),
@@ -107,7 +107,7 @@ mod tests {
                 format!("\"state\" is a field of \"web\", and no tag: {instead}")
             );
         }
-        let group = "\"up\" is a field of \"web\", and no tag: groups are told apart by tags; its tags are az, host";
+        let group = "\"up\" is a field of \"web\", not a tag: only tags can be grouped by; its tags are az, host";
         assert_eq!(message(MatchOp::Eq, "a", "up", true, &two), group);
     }
 
@@ -119,15 +119,15 @@ mod tests {
             text(TagRequest::Delete(&selection), "hots", is_field, tags)
         };
         let more = tags(&["host"], true);
-        assert_eq!(message(Some("web"), false, &more), "\"hots\" is no tag of \"web\": its tags are host, and more");
+        assert_eq!(message(Some("web"), false, &more), "\"hots\" is not a tag of \"web\": its tags are host, and more");
         assert_eq!(
             message(Some("web"), true, &more),
-            "\"hots\" is a field of \"web\", and no tag: a delete takes conditions on tags only; its tags are \
+            "\"hots\" is a field of \"web\", not a tag: a delete takes conditions on tags only; its tags are \
              host, and more"
         );
         assert_eq!(
             message(None, false, &more),
-            "\"hots\" is no tag of any measurement in this database: names are case-sensitive"
+            "\"hots\" is not a tag of any measurement in this database: names are case-sensitive"
         );
         let long = "x".repeat(LIST_BYTES_MAX);
         let text = message(Some(&"m".repeat(60_000)), false, &tags(&["host", &long], false));

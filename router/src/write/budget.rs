@@ -56,7 +56,7 @@ impl Reservation {
         let budget = Arc::clone(&self.budget.free);
         let Ok(permit) = budget.try_acquire_many_owned(more) else {
             let text = format!(
-                "writes of {} MiB in all are under way, the limit of this router: send again later, or through another",
+                "concurrent writes have reached this router's limit of {} MiB: retry later, or through another",
                 self.budget.bytes >> 20
             );
             return Err(Failure::new(Code::Overloaded, text).retry_after_ms(RETRY_AFTER_MS));

@@ -139,7 +139,7 @@ fn check_times(frame: &Frame, database: &Database, ids: RequestIds, clock: Plaus
     } else {
         return Ok(());
     };
-    Err(Failure::new(Code::TimeOutOfRange, text + ": nothing of the frame is stored"))
+    Err(Failure::new(Code::TimeOutOfRange, text + ": the frame was not written"))
 }
 
 /// Returns the fields of a frame that the map does not have. Refuses the frame if the map has one of them with another
@@ -155,8 +155,7 @@ fn missing_fields(map: &Map, database: &Database, frame: &Frame) -> Result<NewFi
                 Some(FieldType::F64) if seen.is_whole() => {}
                 Some(stored) if stored != seen => {
                     let text = format!(
-                        "field {:?} of measurement {measurement:?} is {stored}, not {seen}: nothing of the frame is \
-                         stored",
+                        "field {:?} of measurement {measurement:?} is {stored}, not {seen}: the frame was not written",
                         field.name
                     );
                     return Err(Failure::new(Code::TypeConflict, text));

@@ -94,7 +94,7 @@ impl RefusedRows {
     pub(crate) fn summary(&self, what: &str, rows: u64) -> Option<String> {
         let Refusal { number, reason, .. } = self.first.first()?;
         let (total, were) = (self.total, if self.total == 1 { "was" } else { "were" });
-        Some(format!("{total} of {rows} {what}s {were} refused; the first is {what} {number}: {reason}"))
+        Some(format!("{total} of {rows} {what}s {were} rejected; the first is {what} {number}: {reason}"))
     }
 
     /// Adds an explanation that applies to all refused rows to the reason of the first one.
@@ -134,7 +134,7 @@ pub(crate) enum RowError {
     /// The time is too far in the future.
     #[error(
         "timestamp {time} is after {latest}, the last that the database's `future` setting allows now: check the \
-         precision and the clock, or raise it by `meridian db alter --future`"
+         precision and the clock, or raise it with `meridian db alter --future`"
     )]
     Ahead { time: Timestamp, latest: Timestamp },
     /// The time is older than the retention.
@@ -159,7 +159,7 @@ pub(crate) enum RowError {
     #[error("{time}: this looks like {}: send precision={unit}", unit.name())]
     Unit { time: Timestamp, unit: Precision },
     /// The row has no time, but the request has an id and may be retried.
-    #[error("the row has no time: a request with an id must give times, so that its repetition is the same request")]
+    #[error("the row has no time: a request with an id must give times, so that a retry is identical")]
     NoTime,
     /// The field is stored with another type.
     #[error(
@@ -169,7 +169,7 @@ pub(crate) enum RowError {
     /// The value is a float, but the field is stored as integers. The user can convert the field to floats.
     #[error(
         "field {field:?} of measurement {measurement:?} is {stored}, not float: send {stored}, use another name, or \
-         make it a field of floats: meridian db alter {database} --float {measurement:?} {field:?}"
+         convert it to a float field: meridian db alter {database} --float {measurement:?} {field:?}"
     )]
     Whole { measurement: String, field: String, stored: FieldType, database: String },
     /// The measurement has no room for a new field.

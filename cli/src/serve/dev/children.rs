@@ -49,7 +49,8 @@ impl Children {
         (of_nodes, of_router): (Vec<String>, Vec<String>),
     ) -> Result<Self, Failure> {
         let binary = std::env::current_exe();
-        let binary = binary.map_err(|error| Failure::new(Code::Internal, format!("where is this binary? {error}")))?;
+        let binary =
+            binary.map_err(|error| Failure::new(Code::Internal, format!("cannot locate this binary: {error}")))?;
         let log = log.arguments().chain(audit_log.map(|file| format!("--audit-log={}", file.display()))).collect();
         Ok(Self {
             env: env.clone(),
@@ -92,7 +93,7 @@ impl Child {
             Ok(Some(status)) => status.to_string(),
             Err(error) => error.to_string(),
         };
-        Some(Failure::new(Code::Internal, format!("{} ended by itself, see above: {how}", self.name)))
+        Some(Failure::new(Code::Internal, format!("{} exited unexpectedly, see above: {how}", self.name)))
     }
 
     async fn stop(&mut self, env: &Env) {
@@ -156,7 +157,7 @@ impl Parts for Children {
                     let node = self.nodes.iter().find(|node| self.tolerates_node_exits && node.data == data);
                     let Some(Child { name, command_line, .. }) = node else { return failure };
                     output::say(&format!(
-                        "{name} has ended. To bring it back, restart `meridian dev`, or run in another terminal:\n  \
+                        "{name} has exited. To start it again, restart `meridian dev`, or run in another terminal:\n  \
                          {command_line}"
                     ));
                 }

@@ -58,7 +58,7 @@ pub(super) async fn open(
         let shown = dir.display();
         let io = |error: io::Error| {
             let failure = Failure::new(Code::Internal, format!("{shown} cannot be used: {error}"));
-            CliError::with_help(failure, "name a directory that can be written: --data DIR")
+            CliError::with_help(failure, "specify a writable directory: --data DIR")
         };
         job_env.disk.create_dir(&dir).map_err(io)?;
         let lock = job_env.disk.lock(&dir.join("LOCK")).map_err(|error| match error.kind() {
@@ -86,7 +86,7 @@ fn new(regions: Option<Vec<String>>, shards: Option<u32>) -> Result<Record, CliE
     let shards = shards.unwrap_or(8);
     if !(1..=limits::FIRST_SHARDS_MAX).contains(&shards) {
         let message = format!("--shards {shards} is outside 1 to {}", limits::FIRST_SHARDS_MAX);
-        return Err(CliError::usage(message, "eight, the default, serve most machines"));
+        return Err(CliError::usage(message, "the default of 8 suits most machines"));
     }
     let any = || "127.0.0.1:0".to_owned();
     let node = |region| NodeRecord { region, data: any(), raft: any(), http: any() };
@@ -95,22 +95,22 @@ fn new(regions: Option<Vec<String>>, shards: Option<u32>) -> Result<Record, CliE
 
 fn read(bytes: &[u8], dir: &Path, regions: Option<Vec<String>>, shards: Option<u32>) -> Result<Record, CliError> {
     let shown = dir.join(FILE);
-    let damaged = |reason: String| Failure::new(Code::Internal, format!("{} is damaged: {reason}", shown.display()));
+    let damaged = |reason: String| Failure::new(Code::Internal, format!("{} is corrupt: {reason}", shown.display()));
     let text = std::str::from_utf8(bytes).map_err(|e| damaged(e.to_string()))?;
     let Versioned { version } = toml::from_str(text).map_err(|e| damaged(e.to_string()))?;
     if version != VERSION {
         let message = format!(
-            "{} was made by another version of meridian: its format is {version}, this one's {VERSION}",
+            "{} was created by another version of meridian: its format is {version}, this one's {VERSION}",
             dir.display()
         );
-        let help = "run the version that made it, or choose another --data";
+        let help = "run the version that created it, or choose another --data";
         return Err(CliError::with_help(Failure::new(Code::WrongVersion, message), help));
     }
     let record: Record = toml::from_str(text).map_err(|e| damaged(e.to_string()))?;
     let made: Vec<_> = record.nodes.iter().map(|n| n.region.clone()).collect();
     if regions.is_some_and(|regions| regions != made) || shards.is_some_and(|shards| shards != record.shards) {
         let made = format!("--regions {} --shards {}", made.join(","), record.shards);
-        let message = format!("{} was made with {made}", dir.display());
+        let message = format!("{} was created with {made}", dir.display());
         return Err(CliError::usage(message, "leave these out, or choose another --data"));
     }
     Ok(record)
@@ -140,8 +140,8 @@ pub(super) async fn check_kept(env: &Env, dir: &Path, name: &str) -> Result<(), 
     match opened {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let text = format!(
-                "{} has lost its node, and with it what the node promised to keep: restore the directory, or choose \
-                 another --data",
+                "{} has lost its node's data, including acknowledged writes: restore the directory, or choose another \
+                 --data",
                 node.display()
             );
             Err(Failure::new(Code::LostDisk, text))
@@ -167,7 +167,10 @@ mod tests {
         let other = read(text.as_bytes(), Path::new("d"), None, Some(5)).expect_err("another number");
         assert!(other.render().starts_with("error: d was made with --regions x,y --shards 4\n"), "{}", other.render());
         let old = says("version = 1\ncluster = \"5f\"\nformed = true\nshards = 8\nnodes = []\n");
-        assert!(old.starts_with("error[E0022]: d was made by another version of meridian: its format is 1"), "{old}");
-        assert!(says("version = 2\n").contains("is damaged"));
+        assert!(
+            old.starts_with("error[E0022]: d was created by another version of meridian: its format is 1"),
+            "{old}"
+        );
+        assert!(says("version = 2\n").contains("is corrupt"));
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn switch(text: &str) -> Result<bool, String> {
 pub(crate) fn span(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(span) if span.nanos() > 0 => Ok(Duration::from_nanos(span.nanos().unsigned_abs())),
-        Ok(_) => Err("it must be above zero".into()),
+        Ok(_) => Err("it must be greater than zero".into()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -49,7 +49,7 @@ pub(crate) fn listens(address: &str, anywhere: bool) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{address} can be reached from other machines, and takes plaintext: listen on 127.0.0.1, require TLS by \
-         --certs without --plaintext, or say --insecure-listen"
+        "{address} can be reached from other machines, and accepts plaintext: listen on 127.0.0.1, require TLS with \
+         --certs without --plaintext, or pass --insecure-listen"
     ))
 }

@@ -15,18 +15,14 @@ const PAGE_BYTES_MAX: u64 = 1 << 20;
 const HEAD: &str = "\
 # Settings
 
-`meridian node` and `meridian router` take each setting from a TOML file (`--config FILE`), \
-from the environment, and from the
-command line; of the places that name it the last one in this order decides. \
-Unknown keys and variables are refused, and all
-mistakes are told at once, each with its place. \
+`meridian node` and `meridian router` take each setting from a TOML file (`--config FILE`), from the environment, and
+from the command line; later sources in this list take precedence. Unknown keys and variables are rejected, and all
+errors are reported together, each with its source.
 Generated: `MERIDIAN_BLESS=1 cargo test -p meridian-cli` writes this page.
 
-A key `listen_data` of a file is the variable `MERIDIAN_LISTEN_DATA` and the flag `--listen-data`. \
-Sizes are bytes, or have one
-of the units KiB, MiB, GiB and TiB; spans of time have one of ns us ms s m h d w. \
-A list is a list of strings in a file, has
-commas between its parts in the environment, and may be given again and again on the command line.
+A key `listen_data` of a file is the variable `MERIDIAN_LISTEN_DATA` and the flag `--listen-data`. Sizes are bytes, or
+have one of the units KiB, MiB, GiB and TiB; durations have one of ns us ms s m h d w. A list is a list of strings in a
+file, has commas between its parts in the environment, and may be repeated on the command line.
 
 ```toml
 # node.toml

@@ -49,7 +49,7 @@ impl SpanExporter {
         service: &str,
     ) -> Result<Self, CliError> {
         let unusable =
-            |error: String| CliError::usage(format!("--otlp-traces: {error}"), "correct the file that is named");
+            |error: String| CliError::usage(format!("--otlp-traces: {error}"), "fix the file in the message");
         let https = match url.starts_with("https:") {
             true => Some(load_https(env, None).await.map_err(|error| unusable(error.to_string()))?),
             false => None,

@@ -158,14 +158,14 @@ fn check_leaders(status: &v1::ClusterStatusReply, health: &ClusterHealth) -> Res
     let may_have_quorum = |group: &GroupHealth| group.is_quorum(group.serving.len() + (&group.voters & &late).len());
     let lost = group_names(leaderless.iter().filter(|group| !may_have_quorum(group)).map(|group| group.id));
     if !lost.is_empty() {
-        return Err(Failure::new(Code::NoLeader, format!("no leader with a majority answers for {lost}")));
+        return Err(Failure::new(Code::NoLeader, format!("no leader with a quorum responds for {lost}")));
     }
     if leaderless.is_empty() {
         return Ok(());
     }
     let groups = group_names(leaderless.iter().map(|group| group.id));
     let text = match late.is_empty() {
-        true => format!("a majority runs, but no leader is confirmed yet for {groups}"),
+        true => format!("a quorum is up, but no leader is confirmed yet for {groups}"),
         false => format!(
             "the leaders of {groups} are unknown, because {} did not answer in time: overloaded, cut off or down",
             list(late, "and")

@@ -237,13 +237,13 @@ impl RestorePlan {
                 Reply::Refused(lack @ Refused::Placement { .. }) => lack.to_string(),
                 Reply::Refused(Refused::NoPlacement(name)) => {
                     format!(
-                        "the cluster lacks the database's placement {name:?}: make it by `meridian placement apply`"
+                        "the cluster lacks the database's placement {name:?}: create it with `meridian placement apply`"
                     )
                 }
                 Reply::Refused(refused) => return Err(refused.into()),
                 _ => continue,
             };
-            let text = format!("{why}, or use this cluster's rules by --ignore-placement");
+            let text = format!("{why}, or use this cluster's rules with --ignore-placement");
             return Err(Failure::new(Code::BadRequest, text));
         }
         Ok(staged.ok_or(Refused::RestoreEnded)?)

@@ -178,6 +178,6 @@ fn failure_of(shard: ShardId, scratch: &Path, error: JobError) -> Failure {
 }
 
 fn unusable(scratch: &Path, error: impl std::fmt::Display) -> Failure {
-    let text = format!("the scratch folder {}: {error}: name another one by --scratch", scratch.display());
+    let text = format!("the scratch folder {}: {error}: name another one with --scratch", scratch.display());
     Failure::new(Code::ArchiveFailed, text)
 }

@@ -47,7 +47,7 @@ impl<'a> StoredBackup<'a> {
         let SavedState { backup: mut index, points, .. } = state;
         let version = index.content.cluster_version;
         if version > ClusterVersion::NEWEST {
-            let text = format!("backup {} has the formats of {version}: restore it with that release", index.id);
+            let text = format!("backup {} has cluster version {version}: restore it with that release", index.id);
             return Err(Failure::new(Code::WrongVersion, text));
         }
         let (mut pieces, mut changes) = (BTreeMap::new(), Vec::new());

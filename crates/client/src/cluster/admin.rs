@@ -267,8 +267,8 @@ impl Cluster {
             return Ok(());
         }
         let text = format!(
-            "readers need formats of 0.3, and the cluster writes those of {written}: once all nodes run 0.3 or later, \
-             `meridian cluster upgrade` changes that"
+            "readers need cluster version 0.3, and the current version is {written}: once all nodes run 0.3 or later, \
+             run `meridian cluster upgrade`"
         );
         Err(Failure::new(Code::WrongVersion, text))
     }

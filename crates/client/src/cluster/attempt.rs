@@ -135,11 +135,11 @@ fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
         (AttemptLimit::WhileAtWork, true) => Failure::new(
             Code::Unreachable,
             format!(
-                "the query took longer than its timeout, and {node} was still at work: ask for less, or allow it more \
-                 time"
+                "the query took longer than its timeout, and {node} was still running it: query less data, or raise \
+                 the timeout"
             ),
         ),
-        (AttemptLimit::WhileAtWork, false) => Failure::new(Code::Unreachable, format!("{node} fell silent")),
+        (AttemptLimit::WhileAtWork, false) => Failure::new(Code::Unreachable, format!("{node} stopped responding")),
         (AttemptLimit::ShortRead | AttemptLimit::WhileReachable, _) => {
             Failure::new(Code::Unreachable, format!("{node} did not answer in time"))
         }

@@ -67,7 +67,7 @@ impl Coverage {
         if needed.all(|epoch| self.epochs.iter().any(|known| covers(known, epoch))) {
             return Ok(());
         }
-        Err(Failure::new(Code::StaleCatalogue, "the database has got new shards meanwhile: ask again"))
+        Err(Failure::new(Code::StaleCatalogue, "the database has new shards since the query began: retry"))
     }
 }
 

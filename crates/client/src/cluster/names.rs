@@ -174,7 +174,7 @@ impl Cluster {
             }
             self.note_work(node);
         }
-        Err(Failure::new(Code::Unreachable, "a node's answer broke off").into())
+        Err(Failure::new(Code::Unreachable, "a node's response was truncated").into())
     }
 }
 

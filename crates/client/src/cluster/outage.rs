@@ -20,7 +20,7 @@ impl Cluster {
         for (id, shard) in self.map().shards.iter() {
             let full = &lost_majority(shard, &unable).unwrap_or_default() & &full;
             if !full.is_empty() {
-                let message = format!("{id} takes no writes: {} out of disk space", subject(&full));
+                let message = format!("{id} is not accepting writes: {} out of disk space", subject(&full));
                 shards.insert(*id, Failure::new(Code::Overloaded, message));
             }
         }
@@ -40,7 +40,7 @@ impl Cluster {
         let catalogue = if group == GroupId::META { "the catalogue does not answer, and " } else { "" };
         // A probe also fails if one side takes the other's certificate for expired.
         let tls = if self.inner.env.net.tls().is_some() { ", or TLS fails: check certificates and clocks" } else { "" };
-        Failure { message: format!("{catalogue}{shard} has no majority: {} down{tls}", subject(&down)), ..failure }
+        Failure { message: format!("{catalogue}{shard} has lost quorum: {} down{tls}", subject(&down)), ..failure }
     }
 
     fn probed(&self, result: ProbeResult) -> BTreeSet<NodeId> {

@@ -95,7 +95,7 @@ impl RollbackDetector {
         let Some(generation) = status.generation.filter(|_| is_checked) else { return Ok(status) };
         if before.get(&status.nonce).is_some_and(|seen| seen.is_ahead_of(status.process, generation)) {
             self.found.send_replace(Some(NodeId(status.node)));
-            return Err(Status::unavailable("the node runs on an older copy of its directory: try again"));
+            return Err(Status::unavailable("the node runs on an older copy of its data directory: try again"));
         }
         let mut seen = self.seen.lock();
         if seen.get(&status.nonce).is_none_or(|seen| seen.generation <= generation.current) {

@@ -118,7 +118,7 @@ impl Scan {
         };
         let late = |_| Failure::new(Code::Unreachable, "the answer did not arrive before the deadline");
         let reply = next.map_err(late)?.map_err(|status| failure_of(&status, false))?;
-        let cut = || Failure::new(Code::Unreachable, "a node's answer broke off");
+        let cut = || Failure::new(Code::Unreachable, "a node's response was truncated");
         reply.ok_or_else(cut)
     }
 }

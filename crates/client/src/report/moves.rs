@@ -85,9 +85,9 @@ impl MoveRecord {
     pub fn text(&self) -> String {
         let Self { id, shard, from, to, phase, .. } = self;
         match (from, to) {
-            (Some(from), Some(to)) => format!("{id}: {shard} goes from {from} to {to}, {phase}"),
-            (None, to) => format!("{id}: {shard} gets a copy on {}, {phase}", to.as_deref().unwrap_or("-")),
-            (Some(from), None) => format!("{id}: {shard} gives up its copy on {from}, {phase}"),
+            (Some(from), Some(to)) => format!("{id}: {shard} moves from {from} to {to}, {phase}"),
+            (None, to) => format!("{id}: {shard} gets a replica on {}, {phase}", to.as_deref().unwrap_or("-")),
+            (Some(from), None) => format!("{id}: {shard} drops its replica on {from}, {phase}"),
         }
     }
 }

@@ -38,7 +38,7 @@ impl Report {
         let [unknown, refused] = [&self.unknown, &self.refused].map(|list| count(list));
         let row = first.rows.first().copied().unwrap_or_default();
         let message = format!(
-            "{} rows are stored, {refused} refused, and of {unknown} it is not known; row {row}: {message}",
+            "{} rows are stored, {refused} rejected, and {unknown} have an unknown outcome; row {row}: {message}",
             self.rows
         );
         Err(Failure { code, message, retry_after_ms })
@@ -69,7 +69,7 @@ impl Report {
             return;
         }
         let text =
-            format!("{total} rows of the frame were refused, {named} of them by name: this one may be among the rest");
+            format!("{total} rows of the frame were rejected, {named} of them by name: this one may be among the rest");
         self.unknown.push(Unstored { rows: left.into_values().collect(), failure: Failure::new(Code::Unknown, text) });
     }
 }
@@ -118,6 +118,6 @@ mod tests {
         report.unknown.push(of(5, Code::Unknown));
         let failure = report.all_stored().expect_err("one is not known");
         assert_eq!(failure.code, Code::Unknown);
-        assert_eq!(failure.message, "7 rows are stored, 1 refused, and of 1 it is not known; row 5: why");
+        assert_eq!(failure.message, "7 rows are stored, 1 rejected, and 1 have an unknown outcome; row 5: why");
     }
 }

@@ -24,14 +24,14 @@ pub(super) struct ListArgs {
     /// List the restore points of `meridian backup follow` instead
     #[arg(long)]
     points: bool,
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
 
-/// Read every byte of a backup, and name each file that is damaged or missing
+/// Read every byte of a backup, and list corrupt or missing files
 #[derive(Debug, clap::Args)]
-#[command(after_help = "The exit code is 1 if there is one.\n\nExample:\n  meridian backup verify /mnt/backups")]
+#[command(after_help = "The exit code is 1 if any file is bad.\n\nExample:\n  meridian backup verify /mnt/backups")]
 pub(super) struct VerifyArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
@@ -52,13 +52,13 @@ Examples:
 pub(super) struct PruneArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// Keep the backups that were at most this old when the last one was stored
+    /// Keep backups that were no older than this when the latest one was stored
     #[arg(long, group = "rules", value_name = "SPAN", value_parser = crate::positive_duration)]
     keep: Option<Duration>,
-    /// Keep so many of the newest backups
+    /// Number of most recent backups to keep
     #[arg(long, group = "rules", value_name = "N")]
     keep_last: Option<NonZeroUsize>,
-    /// Say what would happen, and change nothing
+    /// Show what would happen, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -177,8 +177,8 @@ pub(super) async fn prune(env: &Env, args: PruneArgs) -> Result<(), CliError> {
     output::print(report.removed.iter().map(|id| format!("{id}\n")).collect::<String>())?;
     for id in &report.from_future {
         output::say(&format!(
-            "warning: backup {id} is dated in the future, by this machine's clock or the store's: it stays, and counts \
-             for no rule"
+            "warning: backup {id} is dated in the future, by this machine's clock or the store's: it is kept, and no \
+             rule counts it"
         ));
     }
     let backups = output::counted(report.removed.len() as u64, "backup");

@@ -14,11 +14,11 @@ use crate::terminal::{output, table};
 
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Compare the clocks of the nodes, confirm a jump of the time, or repair what a wrong clock has expired
+/// Compare node clocks, confirm a clock jump, or repair the cutoffs left by a wrong clock
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The cluster goes by the time on which most nodes agree, and ignores a clock that is far from it.
-If that time jumps by more than a minute, retention follows only after an hour.
+The cluster uses the time on which most nodes agree, and ignores a clock that is far from it. If
+that time jumps by more than a minute, retention follows only after an hour.
 
 Examples:
   meridian cluster clocks
@@ -27,25 +27,25 @@ Examples:
 pub(super) struct ClocksArgs {
     #[command(subcommand)]
     command: Option<Command>,
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Let retention follow a jump of the time now, instead of after an hour
+    /// Apply retention to the new time after a clock jump now, instead of after an hour
     #[command(after_help = "\
-Points that are too old by the new time are removed for good. So check that time first.
+Points that are too old by the new time are deleted permanently, so check that time first.
 
 Examples:
   meridian cluster clocks confirm --dry-run
   meridian cluster clocks confirm")]
     Confirm(ChangeArgs),
-    /// Confirm the time, and take back the cutoffs that a wrong clock has left in the future
+    /// Confirm the time, and reset cutoffs that a wrong clock has moved into the future
     #[command(after_help = "\
-Writes are accepted again afterwards. Points that were expired stay gone: write them again, or
-restore a backup. Set the clocks first.
+Writes are accepted again afterwards. Expired points are not recovered: write them again, or restore
+a backup. Set the clocks first.
 
 Examples:
   meridian cluster clocks repair --dry-run
@@ -55,7 +55,7 @@ Examples:
 
 #[derive(Debug, clap::Args)]
 struct ChangeArgs {
-    /// Say what would change, and change nothing
+    /// Show what would change, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -138,9 +138,7 @@ fn describe_time(clocks: &[(NodeId, v1::NodeClock)]) -> String {
     let clock = &clocks[0].1;
     let time = match clock.has_majority {
         true => format!("the time of the cluster is {}\n", time_text(clock.time)),
-        false => {
-            "no majority of the nodes agrees on the time: start the nodes that are down, and set the clocks\n".into()
-        }
+        false => "no quorum of nodes agrees on the time: start the nodes that are down, and set the clocks\n".into(),
     };
     time + &describe_jump(clocks.iter().map(|(_, clock)| clock))
 }
@@ -150,8 +148,8 @@ pub(super) fn describe_jump<'a>(mut clocks: impl Iterator<Item = &'a v1::NodeClo
     let Some((clock, jump)) = clocks.find_map(|clock| Some((clock, clock.jump?))) else { return String::new() };
     if clock.time < clock.steady {
         return format!(
-            "the time has jumped and is {}: databases with a retention may refuse points of that time. If it is right, \
-             run `meridian cluster clocks repair`\n",
+            "the time has jumped and is {}: databases with a retention may reject points of that time. If it is \
+             right, run `meridian cluster clocks repair`\n",
             describe_offset(clock.time.saturating_sub(clock.steady))
         );
     }
@@ -172,7 +170,7 @@ fn describe_cutoffs(clocks: &[(NodeId, v1::NodeClock)]) -> String {
         };
         let what =
             if cutoff.database.is_empty() { "request ids".into() } else { format!("points of {:?}", cutoff.database) };
-        format!("{group} refuses {what} before {}, because of a wrong clock\n", time_text(cutoff.time))
+        format!("{group} rejects {what} before {}, because of a wrong clock\n", time_text(cutoff.time))
     };
     clocks.iter().flat_map(|(_, clock)| &clock.future_cutoffs).map(line).collect()
 }

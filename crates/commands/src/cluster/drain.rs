@@ -15,23 +15,23 @@ use crate::terminal::output;
 
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Move all leaders off a node and keep them away, for a restart or a repair
+/// Move all leadership off a node for a restart or maintenance
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The other nodes take the leaders over at once, so stopping the node stops no writes. It goes on to
-store its copies. After its restart the drain ends by itself, as soon as the node has caught up,
-and its leaders come home. Refused if the others could not do without the node.
+Leadership moves to other nodes immediately, so stopping the node does not interrupt writes. The
+node keeps its replicas. After a restart, the drain ends automatically once the node has caught up,
+and leadership moves back. Rejected if the other nodes could not keep quorum without it.
 
 Examples:
   meridian cluster drain n2
   meridian cluster drain n2 --for 4h --dry-run")]
 pub(super) struct DrainArgs {
-    /// The node: its id, host name or address
+    /// Node id, host name or address
     node: NodeName,
     /// Time after which the node may lead again, whether it was restarted or not
     #[arg(long = "for", default_value = "1h", value_name = "SPAN", value_parser = crate::positive_duration)]
     span: meridian_types::Duration,
-    /// Say what the node leads, and change nothing
+    /// Show which groups the node leads, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Print the outcome as one JSON object
@@ -42,14 +42,14 @@ pub(super) struct DrainArgs {
 /// Let a drained node lead again
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Its leaders come home within a minute. Nothing changes if the node is not drained.
+Leadership moves back within a minute. Nothing changes if the node is not drained.
 
 Example:
   meridian cluster undrain n2")]
 pub(super) struct UndrainArgs {
-    /// The node: its id, host name or address
+    /// Node id, host name or address
     node: NodeName,
-    /// Say if the node is drained, and change nothing
+    /// Show whether the node is drained, without changing anything
     #[arg(long)]
     dry_run: bool,
     /// Print the outcome as one JSON object
@@ -91,7 +91,7 @@ pub(super) async fn drain(args: DrainArgs, server: &Server) -> Result<(), CliErr
     let led = before.led_by(node);
     if args.dry_run {
         output::say(&match &*led {
-            [] => format!("{node} leads nothing, and would not until the drain ends"),
+            [] => format!("{node} leads no groups, and would lead none until the drain ends"),
             led => format!("{node} leads {}: other nodes would take over", led.join(", ")),
         });
         return Outcome::of(&before, node, false).print(args.json);
@@ -108,14 +108,14 @@ pub(super) async fn drain(args: DrainArgs, server: &Server) -> Result<(), CliErr
         }
         if server.env.clock.now() >= by {
             let message = format!("{node} is drained, but still leads {}", left.join(", "));
-            let help = "it goes on to hand over: see `meridian cluster status`";
+            let help = "the leadership transfer continues: see `meridian cluster status`";
             return Err(CliError::with_help(Failure::new(Code::NotReady, message), help));
         }
         server.env.clock.sleep(ASK_EVERY).await;
     };
     let until = after.drained_until(&node.to_string()).unwrap_or_default();
     output::say(&format!(
-        "{node} leads nothing until {until}. Stop it and start it again: once it has caught up, its leaders come home"
+        "{node} leads no groups until {until}. Restart it: once it has caught up, leadership moves back"
     ));
     Outcome::of(&after, node, true).print(args.json)
 }
@@ -136,7 +136,7 @@ pub(super) async fn undrain(args: UndrainArgs, server: &Server) -> Result<(), Cl
     let mut admin = server.admin().await?;
     let request = v1::DrainNodeRequest { node: node.0, span: 0, begun: 0 };
     server.change(admin.drain_node(request), server.deadline()).await?;
-    output::say(&format!("{node} was drained until {until}, and may lead again: its leaders come home"));
+    output::say(&format!("{node} was drained until {until}, and may lead again: leadership moves back"));
     Outcome::of(&ask_status(server).await?, node, true).print(args.json)
 }
 
@@ -147,9 +147,9 @@ fn check(status: &Status, node: NodeId) -> Result<(), CliError> {
     if stopped.is_empty() {
         return Ok(());
     }
-    let message = format!("while {node} is off, {stopped} would have no majority, and refuse writes and reads");
+    let message = format!("while {node} is down, {stopped} would lose quorum and reject reads and writes");
     let help = match absent.join(" and ") {
-        absent if absent.is_empty() => "a group of one or two copies stops with any of its nodes".to_owned(),
+        absent if absent.is_empty() => "a group with one or two replicas cannot tolerate the loss of a node".to_owned(),
         absent => format!("wait until {absent} can serve again: see `meridian cluster status`"),
     };
     Err(CliError::with_help(Failure::new(Code::NotReady, message), help))
@@ -187,7 +187,7 @@ mod tests {
         let refused = says(1).expect_err("n3 is gone, and n2 is drained");
         assert_eq!(
             refused,
-            "error[E0015]: while n1 is off, g0, s1, s2 would have no majority, and refuse writes and reads\n\
+            "error[E0015]: while n1 is down, g0, s1, s2 would lose quorum and reject reads and writes\n\
              help: wait until n2 and n3 can serve again: see `meridian cluster status`\n"
         );
         let unknown = says(9).expect_err("there is no n9");

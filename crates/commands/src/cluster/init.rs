@@ -14,17 +14,17 @@ use crate::terminal::output::{self, counted};
 
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Initialize a cluster: once, at one node that belongs to none
+/// Initialize a cluster; run once, against one uninitialized node
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
---server is a node here, its gRPC address [default: 127.0.0.1:7172]. The other nodes join by
-themselves, if they were started with --join and the address of this one. As soon as --nodes of
-them are there, the shards get their places, and the cluster takes writes.
+Here --server is the gRPC address of a node [default: 127.0.0.1:7172]. The other nodes join
+automatically if they were started with --join and this node's address. Once --nodes nodes have
+joined, the shards are placed and the cluster accepts writes.
 
 With --if-absent, a script may run this at each start: it succeeds once the cluster is formed, also
 if an earlier run has initialized it, and warns of flags that differ from that run. A new cluster
-needs --nodes different nodes that belong to none. So raise --nodes and set --join when a cluster
-grows: with --nodes 1, a node that has lost its disk and hears no other begins a second cluster.
+needs --nodes distinct uninitialized nodes. So raise --nodes and set --join when a cluster grows:
+with --nodes 1, a node that has lost its disk and cannot reach the others starts a second cluster.
 
 Examples:
   meridian cluster init --server db-1:7172 --nodes 3 --certs certs --admin-token-file root.token
@@ -33,19 +33,19 @@ pub(super) struct InitArgs {
     /// Nodes that must have joined before the shards are placed
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     nodes: u32,
-    /// Shards; `meridian placement apply` changes their number later
+    /// Number of shards; `meridian placement apply` changes it later
     #[arg(long, default_value_t = 8, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     shards: u32,
     /// Replicas of each shard [default: 3, or --nodes if that is less]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     replication: Option<u32>,
-    /// Succeed if the cluster exists, and initialize one only if all nodes belong to none
+    /// Succeed if the cluster exists; initialize one only if no node belongs to a cluster
     #[arg(long)]
     if_absent: bool,
     /// Start with authentication on, and with the secret in this file as the token `admin`
     #[arg(long, env = "MERIDIAN_ADMIN_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
     admin_token_file: Option<String>,
-    /// Longest wait for the other nodes; they may come later, too
+    /// Maximum time to wait for the other nodes; they can also join later
     #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::positive_duration)]
     wait: meridian_types::Duration,
 }
@@ -172,7 +172,7 @@ fn unapplied_flags(args: &InitArgs, formation: &v1::Formation) -> String {
 
 fn arrival(node: &v1::Node, count: usize, wanted: u32) -> String {
     let id = NodeId(node.id);
-    format!("{id} is there: region {}, {} ({count} of {wanted})", node.region, node.data_address)
+    format!("{id} has joined: region {}, {} ({count} of {wanted})", node.region, node.data_address)
 }
 
 fn next_steps(formation: &v1::Formation, has_tls: bool, has_tokens: bool) -> String {
@@ -196,13 +196,13 @@ fn missing(formation: &v1::Formation, wait: &str) -> CliError {
     let (here, wanted) = (joined.len(), formation.nodes as usize);
     let seed = formation.joined.first().map_or("HOST:7172", |node| &node.data_address);
     let (message, help) = if here < wanted {
-        let message = format!("after {wait} {here} of {wanted} nodes are there: {}", joined.join(", "));
+        let message = format!("after {wait} {here} of {wanted} nodes have joined: {}", joined.join(", "));
         let help = format!(
-            "start the others with `meridian node --join {seed} …`: the cluster forms by itself when they come"
+            "start the others with `meridian node --join {seed} …`: the cluster forms automatically when they join"
         );
         (message, help)
     } else {
-        let message = format!("all {wanted} nodes are there, but the shards have no leaders after {wait}");
+        let message = format!("all {wanted} nodes have joined, but the shards have no leaders after {wait}");
         (message, "meridian cluster status".to_owned())
     };
     CliError::with_help(Failure::new(Code::NotReady, message), help)

@@ -15,27 +15,27 @@ use crate::terminal::table::{self, text};
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// Show the copies that move between nodes, and the last ones that have
+/// Show current and recent replica moves
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A move copies first, and changes nothing for writers and readers. Then the new copy takes the place
-of the old one in one step. A move that is cancelled then, in `switching`, may still be done.
+A move first copies the data, without affecting reads or writes. The new replica then replaces the
+old one atomically. A move that is cancelled in that phase, `switching`, may still complete.
 
 Examples:
   meridian cluster moves
   meridian cluster moves --watch
   meridian cluster moves --cancel m7")]
 pub(super) struct MovesArgs {
-    /// Show them until none is under way or planned
+    /// Refresh until no move is in progress or planned
     #[arg(long, conflicts_with = "cancel")]
     watch: bool,
-    /// Leave everything where it was, if it is not too late
+    /// Cancel this move, if it is not too late
     #[arg(long, value_name = "MOVE", value_parser = move_id)]
     cancel: Option<MoveId>,
-    /// Say which move would be cancelled, and change nothing
+    /// Show which move would be cancelled, without changing anything
     #[arg(long, requires = "cancel")]
     dry_run: bool,
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -66,7 +66,7 @@ pub(super) async fn run(args: MovesArgs, server: &Server) -> Result<(), CliError
         let readers = planned.reader_moves.len();
         if !args.watch || left + planned.moves.len() + readers == 0 {
             planned.stuck.iter().for_each(|stuck| output::say(&plan::StuckRecord::from(stuck).text()));
-            output::say(&format!("{left} under way, {} planned", planned.moves.len()));
+            output::say(&format!("{left} in progress, {} planned", planned.moves.len()));
             if readers > 0 {
                 let readers = output::counted(readers as u64, "reader");
                 output::say(&format!("{readers} to be added, moved or removed: see `meridian cluster plan`"));
@@ -86,7 +86,7 @@ async fn cancel(id: MoveId, server: &Server) -> Result<MoveRecord, CliError> {
 
 async fn under_way(id: MoveId, server: &Server) -> Result<MoveRecord, CliError> {
     let found = records(server).await?.into_iter().find(|record| record.id == id.to_string() && record.is_under_way());
-    let none = || Failure::new(Code::BadRequest, format!("no move {id} is under way"));
+    let none = || Failure::new(Code::BadRequest, format!("no move {id} is in progress"));
     found.ok_or_else(|| CliError::with_help(none(), "see `meridian cluster moves`"))
 }
 
@@ -176,7 +176,7 @@ mod tests {
         let status = v1::ClusterStatusReply { nodes, ..v1::ClusterStatusReply::default() };
         let record = MoveRecord::with_progress(&[moving], &status).remove(0);
         assert_eq!(copied(&MoveRecord { arrived_bytes: None, ..record.clone() }), "40 of 100 entries");
-        assert_eq!(record.text(), "m7: s3 goes from n2 to n5, copying");
+        assert_eq!(record.text(), "m7: s3 moves from n2 to n5, copying");
         assert_eq!(
             table(&[record]),
             "move  shard  from  to  phase    copied              lag  begun                 ended  reason\n\

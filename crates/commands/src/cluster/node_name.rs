@@ -62,7 +62,7 @@ impl NodeName {
             nodes.filter(|(id, address)| self.matches(&id.to_string(), address)).map(|(id, _)| id).collect();
         let failure = match found[..] {
             [id] => return Ok(id),
-            [] => Failure::new(Code::NoGroup, format!("no node is at {self}")),
+            [] => Failure::new(Code::NoGroup, format!("no node has the address {self}")),
             _ => Failure::new(Code::BadRequest, format!("{} are at {self}: name one by its id", list(found, "and"))),
         };
         Err(CliError::with_help(failure, "see `meridian cluster nodes`"))
@@ -96,7 +96,7 @@ mod tests {
             ("db-2.us", "n3"),
             ("10.0.0.4:7172", "n4"),
             ("db-2", "n2 and n3 are at db-2: name one by its id"),
-            ("db", "no node is at db"),
+            ("db", "no node has the address db"),
         ] {
             let found = text.parse::<NodeName>().unwrap().resolve(&status);
             assert_eq!(found.map_or_else(|error| error.to_string(), |id| id.to_string()), expected);

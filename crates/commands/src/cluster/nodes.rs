@@ -21,7 +21,7 @@ Examples:
   meridian cluster nodes
   meridian cluster nodes --json")]
 pub(super) struct NodesArgs {
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -57,7 +57,7 @@ struct DiskRecord {
 pub(super) async fn run(args: NodesArgs, server: &Server) -> Result<(), CliError> {
     let status = ask_status(server).await?;
     output::print(render(&status, args.json))?;
-    output::say(&format!("{}\n{}", status.verdict(), status.warnings()));
+    output::say(&format!("{}\n{}", status.headline(), status.warnings()));
     Ok(())
 }
 

@@ -11,30 +11,30 @@ use crate::server::{Server, about_shard};
 use crate::terminal::output;
 use crate::terminal::table::{self, text};
 
-/// Show the moves that the cluster will make by itself
+/// Show the replica moves that the cluster has planned
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Replicas leave nodes that are removed or lost, and those that have not answered for five minutes
-while others of their region do, and go where their placement wants them. When none moves any more,
-the others are spread over regions, zones and nodes. A node gets two replicas at a time.
+Replicas move off nodes that are removed or lost, or that have been down for five minutes while
+others in their region are up, to nodes that their placement allows. After that, the other replicas
+are balanced across regions, zones and nodes. A node receives at most two replicas at a time.
 
 Examples:
   meridian cluster plan
   meridian cluster plan --json")]
 pub(super) struct PlanArgs {
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
 
-/// Show why each node has a copy of a shard, or why it has none
+/// Explain why each node does or does not have a replica of a shard
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian cluster explain s3")]
 pub(super) struct ExplainArgs {
     /// The shard, as `meridian shard list` names it
     #[arg(value_parser = crate::shard::shard)]
     shard: ShardId,
-    /// One JSON object a line
+    /// One JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -86,7 +86,7 @@ impl StuckRecord {
         let Self { shard, from, why } = self;
         match from {
             Some(from) => format!("{shard} stays on {from}: {why}"),
-            None => format!("{shard} lacks a copy: {why}"),
+            None => format!("{shard} is under-replicated: {why}"),
         }
     }
 }
@@ -101,7 +101,7 @@ pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError
     let moves = PlannedRecord::all(&reply);
     let stuck: Vec<_> = reply.stuck.iter().map(StuckRecord::from).collect();
     if moves.is_empty() && stuck.is_empty() {
-        output::say("no further move is planned: `meridian cluster moves` shows those under way");
+        output::say("no further move is planned: `meridian cluster moves` shows those in progress");
     }
     if args.json {
         return output::print(
@@ -147,5 +147,5 @@ pub(super) async fn explain(args: ExplainArgs, server: &Server) -> Result<(), Cl
         return output::print(records.map(|record| output::json_line(&record)).collect::<String>());
     }
     let row = |record: VerdictRecord| vec![record.node, if record.has_copy { "yes" } else { "no" }.into(), record.why];
-    output::print(table::render(&["node", "copy", "why"].map(text), records.map(row)))
+    output::print(table::render(&["node", "replica", "why"].map(text), records.map(row)))
 }

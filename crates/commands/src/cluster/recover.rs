@@ -11,13 +11,13 @@ use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::output;
 
-/// Start shards anew from their survivors after a majority is lost for good; may lose data
+/// Recover shards from their surviving replicas after a permanent loss of quorum; may lose data
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Use it only if the nodes cannot come back: starting them loses nothing. They are removed, and must
 stay off. Acknowledged writes may be lost, and deleted rows may return. A shard without survivors
-starts empty. The catalogue must have a majority; if not, see `meridian backup create --help`.
-The nodes go on if the command is interrupted. Run it again to wait for them.
+starts empty. The catalogue must have a quorum; if not, see `meridian backup create --help`. The
+recovery continues if the command is interrupted. Run it again to wait for it.
 
 Examples:
   meridian cluster recover --lost n4,n5 --dry-run
@@ -26,10 +26,10 @@ pub(super) struct RecoverArgs {
     /// All nodes that are lost
     #[arg(long, required = true, value_name = "NODE,…", value_delimiter = ',')]
     lost: Vec<NodeName>,
-    /// Go on although writes may be lost and deleted rows may return
+    /// Proceed even though writes may be lost and deleted rows may reappear
     #[arg(long, required_unless_present = "dry_run")]
     accept_data_loss: bool,
-    /// Say what would happen, and change nothing
+    /// Show what would happen, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -41,7 +41,7 @@ pub(super) async fn run(args: RecoverArgs, server: &Server) -> Result<(), CliErr
     }
     let nodes = list(&lost, "and");
     output::say(&format!(
-        "warning: {nodes} must stay off for good. Acknowledged writes may be lost, and deleted rows may return"
+        "warning: {nodes} must never be started again. Acknowledged writes may be lost, and deleted rows may return"
     ));
     let recovered = meridian_backup::recover(&server.session().await?, &lost, args.dry_run).await;
     let RecoveryReport { shards, emptied } = recovered.map_err(with_help)?;
@@ -52,7 +52,7 @@ pub(super) async fn run(args: RecoverArgs, server: &Server) -> Result<(), CliErr
         }
     }
     if shards.is_empty() {
-        output::say("no shard depends on them for its majority");
+        output::say("no shard depends on them for its quorum");
     }
     output::say(&match args.dry_run {
         true => "dry run: nothing was changed".to_owned(),

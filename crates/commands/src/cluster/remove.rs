@@ -26,23 +26,23 @@ const SILENT_MAX: Duration = Duration::from_secs(60);
 /// Bytes that a node sends a second, unless its setting `snapshot_bytes_per_second` says otherwise.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
-/// Decommission nodes: move their replicas to others, then remove them for ever
+/// Decommission nodes: move their replicas to others, then remove them permanently
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Writes and reads go on. The replicas of the nodes go to others, two at a time to each; then the
-nodes exit, and their addresses are free. Name all nodes that are to go, so that no replica moves
-twice. Refused if the others could not hold all replicas, or if a shard has no majority. Asks first
-on a terminal. Interrupting the wait changes nothing: the nodes go on leaving.
+Reads and writes continue. The nodes' replicas move to other nodes, two at a time to each; then the
+nodes exit, and their addresses can be reused. Name all nodes to remove at once, so that no replica
+moves twice. Rejected if the remaining nodes cannot hold all replicas, or if a shard has lost
+quorum. Prompts for confirmation on a terminal. Interrupting the wait does not stop the removal.
 
 Examples:
   meridian cluster remove n2 --dry-run
   meridian cluster remove n2 n3
   meridian cluster remove n2 --cancel")]
 pub(super) struct RemoveArgs {
-    /// The nodes: their ids, host names or addresses
+    /// Node ids, host names or addresses
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<NodeName>,
-    /// Let the nodes stay; what has moved already stays where it is
+    /// Cancel the removal; replicas that have already moved are not moved back
     #[arg(long, conflicts_with = "dry_run")]
     cancel: bool,
     /// Do not wait until the nodes are gone
@@ -55,19 +55,19 @@ pub(super) struct RemoveArgs {
     json: bool,
 }
 
-/// Mark a node as lost for good, and rebuild its replicas on others
+/// Mark a node as permanently lost, and rebuild its replicas on others
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Its replicas are discarded, and other nodes rebuild them. Its addresses are free at once: a new node
-in an empty directory may take its place, and gets an id of its own. Refused if one of its shards
-has no majority. Asks first on a terminal. Once the replicas are rebuilt, the old node cannot come
-back. Until then, `meridian cluster remove --cancel` takes the command back.
+in an empty directory may take its place, and gets an id of its own. Rejected if one of its shards
+has lost quorum. Prompts for confirmation on a terminal. Once the replicas are rebuilt, the old node
+cannot come back. Until then, `meridian cluster remove --cancel` undoes the command.
 
 Examples:
   meridian cluster replace n2 --dry-run
   meridian cluster replace n2")]
 pub(super) struct ReplaceArgs {
-    /// The node: its id, host name or address
+    /// Node id, host name or address
     node: NodeName,
     #[command(flatten)]
     confirmation: Confirmation,
@@ -152,7 +152,7 @@ pub(super) async fn remove(args: RemoveArgs, server: &Server) -> Result<(), CliE
     let told = earlier.map(|record| record.text()).collect();
     request(&nodes, v1::Departure::Leaves, server).await?;
     if args.no_wait {
-        output::say("they leave: `meridian cluster moves --watch` shows how far they are");
+        output::say("removal started: `meridian cluster moves --watch` shows its progress");
         return Outcome { state: "leaves", ..outcome }.print(args.json);
     }
     wait(&nodes, server, told).await?;
@@ -165,7 +165,7 @@ pub(super) async fn replace(args: ReplaceArgs, server: &Server) -> Result<(), Cl
     let node = args.node.resolve(&status)?;
     status.check_node(node)?;
     if status.is_reachable(node) {
-        let failure = Failure::new(Code::BadRequest, format!("{node} answers, so it is not lost"));
+        let failure = Failure::new(Code::BadRequest, format!("{node} is up, so it is not lost"));
         return Err(CliError::with_help(failure, format!("meridian cluster remove {node}")));
     }
     let outcome = plan(&[node], v1::Departure::Lost, &status, server).await?;
@@ -175,7 +175,7 @@ pub(super) async fn replace(args: ReplaceArgs, server: &Server) -> Result<(), Cl
         return outcome.print(args.json);
     }
     request(&[node], v1::Departure::Lost, server).await?;
-    output::say(&format!("{node} is marked lost. A new node may have its addresses: start it in an empty directory"));
+    output::say(&format!("{node} is marked lost. A new node can reuse its addresses: start it in an empty directory"));
     Outcome { state: "lost", ..outcome }.print(args.json)
 }
 
@@ -189,9 +189,9 @@ fn check_quorums(nodes: &[NodeId], status: &Status) -> Result<(), CliError> {
     let Some(first) = stalled.first() else { return Ok(()) };
     let code = if first.id == GroupId::META { Code::Unreachable } else { Code::BadRequest };
     let names = group_names(stalled.iter().map(|group| group.id));
-    let message = format!("the replicas of {} cannot be rebuilt: there is no majority in {names}", list(nodes, "and"));
+    let message = format!("the replicas of {} cannot be rebuilt: there is no quorum in {names}", list(nodes, "and"));
     let down: BTreeSet<_> = stalled.iter().flat_map(|group| group.voters.difference(&group.serving)).collect();
-    let help = format!("keep the disks of {}: only a start with these disks restores the majority", list(down, "and"));
+    let help = format!("keep the disks of {}: quorum can only be restored with these disks", list(down, "and"));
     Err(CliError::with_help(Failure::new(code, message), help))
 }
 
@@ -213,7 +213,7 @@ async fn request(nodes: &[NodeId], how: v1::Departure, server: &Server) -> Resul
 
 fn about_nodes(failure: Failure) -> CliError {
     match failure.code {
-        Code::Unknown => CliError::with_help(failure, "run it again: it changes nothing twice"),
+        Code::Unknown => CliError::with_help(failure, "run it again: it is safe to repeat"),
         Code::BadRequest | Code::NoGroup => CliError::with_help(failure, "see `meridian cluster nodes`"),
         _ => failure.into(),
     }
@@ -231,7 +231,7 @@ async fn wait(nodes: &[NodeId], server: &Server, mut told: BTreeSet<String>) -> 
         server.env.clock.sleep(ASK_EVERY).await;
     }
     for node in nodes {
-        output::say(&format!("{node} is removed: its directory is of no use any more, and its addresses are free"));
+        output::say(&format!("{node} is removed: its directory can no longer be used, and its addresses are free"));
     }
     Ok(())
 }
@@ -243,7 +243,7 @@ fn bear(error: CliError, heard: Instant, server: &Server) -> Result<(), CliError
     if may_pass && server.env.clock.now() < heard + SILENT_MAX {
         return Ok(());
     }
-    Err(CliError::with_help(failure, "the nodes go on leaving: see `meridian cluster moves`"))
+    Err(CliError::with_help(failure, "the removal continues: see `meridian cluster moves`"))
 }
 
 /// Tells of moves off the nodes that were not told of yet. Returns the nodes that are still there.

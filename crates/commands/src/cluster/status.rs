@@ -66,7 +66,7 @@ impl Status {
             number("lag"),
             number("series"),
             number("points"),
-            number("majority"),
+            number("quorum"),
         ];
         let replicas =
             self.record.groups.iter().flat_map(|group| group.replicas.iter().map(|r| self.row(&group.id, r)));
@@ -100,8 +100,8 @@ impl Status {
     }
 
     /// The state in one sentence: what is refused or missing and which nodes to start, or that the cluster is healthy.
-    pub(crate) fn verdict(&self) -> &str {
-        &self.record.verdict
+    pub(crate) fn headline(&self) -> &str {
+        &self.record.summary
     }
 
     pub(crate) fn reply(&self) -> &v1::ClusterStatusReply {
@@ -155,7 +155,7 @@ impl Status {
             _ if group.readers.contains(&from.to_string()) => {
                 Err(Failure::new(Code::BadRequest, format!("{from} has a reader of {shard}: the cluster places those")))
             }
-            (_, true) => refused(format!("{to} has a replica of {shard} already")),
+            (_, true) => refused(format!("{to} already has a replica of {shard}")),
             _ if self.record.nodes.iter().any(|node| node.id == to.to_string() && node.departure.is_some()) => {
                 Err(Failure::new(Code::BadRequest, format!("{to} is being decommissioned: name another node")))
             }
@@ -233,12 +233,12 @@ impl Status {
             summary += &format!("{} is being decommissioned: {replicas} still to move\n", node.id);
         }
         for (node, until) in self.record.nodes.iter().filter_map(|node| Some((node, node.drained_until.as_ref()?))) {
-            summary += &format!("{} is drained until {until}: it should lead nothing\n", node.id);
+            summary += &format!("{} is drained until {until}: it should lead no groups\n", node.id);
         }
         summary += &self.resizes();
         summary.extend(self.record.cold.iter().map(|cold| crate::cold::summary(cold) + "\n"));
         for group in self.record.groups.iter().filter(|group| group.leader.is_none()) {
-            summary += &format!("{} has no leader that could be asked\n", group.id);
+            summary += &format!("{} has no reachable leader\n", group.id);
         }
         summary + &self.warnings()
     }
@@ -259,7 +259,7 @@ impl Status {
             1 => running.keys().map(|version| format!("all nodes run {version}")).collect(),
             _ => running.iter().map(|(version, nodes)| format!("{version} on {}", nodes.join(", "))).collect(),
         };
-        format!("versions: {}; they write the formats of {}\n", running.join(", "), self.record.writes)
+        format!("versions: {}; cluster version {}\n", running.join(", "), self.record.writes)
     }
 
     /// Round trips, each pair of nodes once: as measured by the first of the two, or else by the other.

@@ -11,18 +11,19 @@ use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::{input, output};
 
-/// Have the cluster write the formats of the release that all of its nodes run
+/// Raise the cluster version to the release that all nodes run
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Nodes that run different releases write what the oldest of them reads. Restart them one after the
-other with the new release, then the routers, and then run this: from here on the cluster may use
-what is new, and no node can go back. docs/operating/upgrading.md has all steps.
+Until the upgrade, all nodes write formats that the oldest release can read. Restart the nodes one
+at a time with the new release, then the routers, and then run this command. It raises the cluster
+version, which enables the new features; after that, no node can be downgraded. See
+docs/operating/upgrading.md for all steps.
 
 Examples:
   meridian cluster upgrade
   meridian cluster upgrade --yes")]
 pub(super) struct UpgradeArgs {
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -41,7 +42,7 @@ pub(super) async fn run(args: UpgradeArgs, server: &Server) -> Result<(), CliErr
     let status = server.ask(admin.cluster_status(v1::ClusterStatusRequest {})).await?.into_inner();
     let (from, to, nodes) = match plan(&status)? {
         Plan::Nothing(version) => {
-            output::say(&format!("the cluster writes the formats of {version} already: there is nothing to do"));
+            output::say(&format!("the cluster version is already {version}: nothing to do"));
             if version < ClusterVersion::NEWEST {
                 output::say("(if all nodes run a later release, restart the routers with it, too)");
             }
@@ -59,11 +60,13 @@ pub(super) async fn run(args: UpgradeArgs, server: &Server) -> Result<(), CliErr
     }
     if !args.yes {
         if !std::io::stdin().is_terminal() {
-            let message = "an upgrade needs --yes where nobody can be asked (stdin is no terminal)";
+            let message = "an upgrade needs --yes when stdin is not a terminal";
             return Err(CliError::usage(message, "meridian cluster upgrade --yes"));
         }
         let all = if nodes == 1 { "the node runs".to_owned() } else { format!("all {nodes} nodes run") };
-        output::say(&format!("{all} {to}. From here on they write formats that {from} cannot read. Go on? [y/N]"));
+        output::say(&format!(
+            "{all} {to}. After the upgrade they write formats that {from} cannot read. Continue? [y/N]"
+        ));
         let typed = meridian_env::run(&*server.env.work, Class::Scan, input::line).await.map_err(CliError::Start)?;
         if !["y", "yes"].contains(&typed.trim().to_lowercase().as_str()) {
             output::say("nothing was changed");
@@ -73,11 +76,11 @@ pub(super) async fn run(args: UpgradeArgs, server: &Server) -> Result<(), CliErr
     let request = v1::RaiseVersionRequest { to: to.number() };
     let reply =
         server.change(admin.raise_version(request), server.deadline()).await.map_err(|failure| match failure.code {
-            Code::Unknown => CliError::with_help(failure, "run it again: it changes nothing twice"),
+            Code::Unknown => CliError::with_help(failure, "run it again: it is safe to repeat"),
             _ => failure.into(),
         })?;
     let version = ClusterVersion::from_number(reply.into_inner().cluster_version);
-    output::say(&format!("the cluster writes the formats of {version}"));
+    output::say(&format!("the cluster version is now {version}"));
     Ok(())
 }
 
@@ -89,7 +92,8 @@ fn plan(status: &v1::ClusterStatusReply) -> Result<Plan, Failure> {
     let silent: Vec<_> = status.nodes.iter().filter(|state| !state.reachable).collect();
     if !silent.is_empty() {
         let (names, verb) = (names(&silent), if silent.len() == 1 { "does" } else { "do" });
-        let message = format!("{names} {verb} not answer, so nobody knows what can be read there: start {names} first");
+        let message =
+            format!("{names} {verb} not answer, so the supported cluster version is unknown: start {names} first");
         return Err(Failure::new(Code::Unreachable, message));
     }
     let newest = |state: &v1::NodeState| ClusterVersion::from_number(state.newest);
@@ -104,8 +108,8 @@ fn plan(status: &v1::ClusterStatusReply) -> Result<Plan, Failure> {
         Some(first) => {
             let (names, verb) = (names(&old), if old.len() == 1 { "runs" } else { "run" });
             let message = format!(
-                "{names} {verb} {}, the others {to}: restart {names} with {to} first. Until then all write what {from} \
-                 reads, and you can go back",
+                "{names} {verb} {}, the others {to}: restart {names} with {to} first. Until then the cluster version \
+                 stays {from}, and you can roll back",
                 newest(first)
             );
             Err(Failure::new(Code::WrongVersion, message))
@@ -136,8 +140,8 @@ mod tests {
         let raise = Plan::Raise { from: version(1), to: version(2), nodes: 5 };
         assert_eq!(plan(&status(1, &[Some(2); 5])), Ok(raise));
         let says = |status| plan(&status).map_err(|failure| (failure.code, failure.message));
-        let one = "n3 runs 0.1, the others 0.2: restart n3 with 0.2 first. Until then all write what 0.1 reads, and \
-                   you can go back";
+        let one = "n3 runs 0.1, the others 0.2: restart n3 with 0.2 first. Until then the cluster version stays 0.1, \
+                   and you can roll back";
         assert_eq!(says(status(0, &[Some(2), Some(2), Some(0)])), Err((Code::WrongVersion, one.to_owned())));
         let Err((code, text)) = says(status(1, &[Some(2), None, None])) else { panic!("two are silent") };
         assert_eq!((code, text.starts_with("n2, n3 do not answer")), (Code::Unreachable, true), "{text}");

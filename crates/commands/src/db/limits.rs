@@ -9,13 +9,13 @@ use crate::terminal::output;
 /// Limits to change. They hold for all retention policies of the database together.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, clap::Args)]
 pub(super) struct LimitArgs {
-    /// Series in the cluster from which on new ones are refused, approximately; 0 is no limit
+    /// Approximate maximum number of series in the cluster; 0 is unlimited
     #[arg(long, value_name = "N", conflicts_with_all = ["policy_name", "detach"])]
     max_series: Option<u64>,
-    /// Points that each router takes in a second; 0 is no limit
+    /// Maximum points per second on each router; 0 is unlimited
     #[arg(long, value_name = "N", conflicts_with_all = ["policy_name", "detach"])]
     max_points_per_second: Option<u64>,
-    /// Queries that each router runs at a time; 0 is no limit
+    /// Maximum concurrent queries on each router; 0 is unlimited
     #[arg(long, value_name = "N", conflicts_with_all = ["policy_name", "detach"])]
     max_queries: Option<u64>,
 }
@@ -44,10 +44,10 @@ impl LimitArgs {
 /// Describes the limits of a database in one line.
 pub(super) fn describe(limits: &v1::DatabaseLimits) -> String {
     let queries =
-        if limits.queries == 1 { "query at a time on each router" } else { "queries at a time on each router" };
+        if limits.queries == 1 { "concurrent query on each router" } else { "concurrent queries on each router" };
     let all = [
         (limits.series, "series"),
-        (limits.points_per_second, "points a second on each router"),
+        (limits.points_per_second, "points per second on each router"),
         (limits.queries, queries),
     ];
     let set = all.into_iter().filter(|(limit, _)| *limit > 0);

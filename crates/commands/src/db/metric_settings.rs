@@ -19,10 +19,10 @@ pub(super) struct MetricArgs {
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true",
         hide_possible_values = true, conflicts_with_all = ["policy_name", "detach"])]
     scope_names: Option<bool>,
-    /// Labels that tell the two servers of a Prometheus pair apart, which are dropped; '' is none
+    /// Labels to drop that distinguish the servers of a Prometheus HA pair; '' is none
     #[arg(long, value_name = "LABEL,…", value_delimiter = ',', conflicts_with_all = ["policy_name", "detach"])]
     replica_labels: Option<Vec<String>>,
-    /// Of the samples of each metric's series that are as old as AGE, keep the first in each INTERVAL; '' is none
+    /// For samples older than AGE, keep only the first per series in each INTERVAL; '' is none
     #[arg(long, value_name = "AGE:INTERVAL,…", value_parser = parse_thinning,
         conflicts_with_all = ["policy_name", "detach"])]
     thin: Option<ThinningRules>,
@@ -42,7 +42,9 @@ impl MetricArgs {
         });
         let kept = Vec::from_iter(rules).join(", and ");
         (!kept.is_empty()).then(|| {
-            format!("Each series of the metrics of {database:?} keeps {kept}. Its other samples are deleted for good.")
+            format!(
+                "Each series of the metrics of {database:?} keeps {kept}. Its other samples are deleted permanently."
+            )
         })
     }
 

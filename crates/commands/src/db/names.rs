@@ -13,7 +13,7 @@ use crate::token;
 
 const SEE_DROPPED: &str = "see `meridian db list --dropped`";
 
-/// Drop a database and all that is in it
+/// Drop a database and all its data
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 With a grace period (`meridian db alter --drop-grace`), the rows stay on disk, and
@@ -25,31 +25,31 @@ Examples:
 pub(super) struct DropArgs {
     /// Name of the database, or DATABASE/POLICY for only one of its retention policies
     name: String,
-    /// Free the space at once, without a grace period; also of a database that is dropped already
+    /// Free the space immediately, without a grace period; also works on an already dropped database
     #[arg(long)]
     now: bool,
-    /// The one that is meant, if the name is both in use and among the dropped databases
+    /// Database id, if the name belongs to both a live and a dropped database
     #[arg(long, requires = "now", value_name = "ID", value_parser = parse_id)]
     id: Option<DatabaseId>,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
-/// Bring back a database or retention policy that was dropped within its grace period
+/// Restore a dropped database or retention policy within its grace period
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-It has its rows, retention policies, settings, continuous queries and rules again.
+Restores its rows, retention policies, settings, continuous queries and rules.
 
 Examples:
   meridian db undrop metrics
   meridian db undrop metrics --as metrics_old")]
 pub(super) struct UndropArgs {
-    /// Name that it had, as `meridian db list --dropped` shows it
+    /// Former name, as shown by `meridian db list --dropped`
     name: String,
     /// Give it another name, if its own is taken
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
-    /// The one that is meant, if several had this name [default: the last that was dropped]
+    /// Database id, if several had this name [default: the most recently dropped]
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     id: Option<DatabaseId>,
 }
@@ -58,8 +58,8 @@ pub(super) struct UndropArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A rename takes retention policies, settings, continuous queries, rules and tasks along. A swap
-exchanges only the rows, with their policies and settings: continuous queries, rules and tasks go on
-under the names that they have. The roles of tokens always stay with the names.
+exchanges only the rows, with their policies and settings: continuous queries, rules and tasks keep
+using the same names. The roles of tokens always stay with the names.
 
 Examples:
   meridian db rename metrics telemetry
@@ -69,10 +69,10 @@ pub(super) struct RenameArgs {
     from: String,
     /// New name
     to: String,
-    /// Give the database that has the new name the old one, in the same step
+    /// Swap the names of the two databases atomically
     #[arg(long)]
     swap: bool,
-    /// Say what would happen, and change nothing
+    /// Show what would happen, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -90,7 +90,7 @@ pub(super) async fn drop_database(args: DropArgs, server: &Server) -> Result<(),
     };
     let live = Vec::from_iter(databases.iter().filter(|database| stored.contains(&&*database.name)));
     if now && let Some(dropped) = choose_dropped(&name, id, &live, server).await? {
-        let loss = format!("This removes the dropped {name:?} for good.");
+        let loss = format!("This removes the dropped {name:?} permanently.");
         return if confirmation.confirm(&server.env, &loss, &name).await? {
             purge(dropped, server).await
         } else {
@@ -103,7 +103,7 @@ pub(super) async fn drop_database(args: DropArgs, server: &Server) -> Result<(),
     let rows = loss::rows(server, confirmation, &stored, TimeRange::ALL).await.unwrap_or_else(|| "no rows".to_owned());
     let parts =
         if names.len() > 1 { format!(" in its retention policies {}", names.join(", ")) } else { String::new() };
-    let effect = format!("outlive {name:?}, and hold for any database that gets this name");
+    let effect = format!("outlive {name:?}, and apply to any database that gets this name");
     token::warning_of_roles(&name, &effect, server).await.iter().for_each(|warning| output::say(warning));
     let grace =
         live.first().and_then(|database| Duration::from_nanos(database.drop_grace)).filter(|grace| grace.nanos() > 0);
@@ -164,7 +164,7 @@ async fn choose_dropped(
 async fn purge(all: Vec<v1::DroppedDatabase>, server: &Server) -> Result<(), CliError> {
     for v1::DroppedDatabase { id, name, dropped, .. } in all {
         server.operate(Operations::purge_database, v1::PurgeDatabaseRequest { id, dropped }).await?;
-        output::say(&format!("the rows of {name:?} ({}) are removed for good", DatabaseId(id)));
+        output::say(&format!("the rows of {name:?} ({}) are removed permanently", DatabaseId(id)));
     }
     Ok(())
 }

@@ -25,12 +25,12 @@ pub(super) fn format_of(name: &str, given: Option<ExportFormat>) -> Result<Expor
     };
     match (named, given) {
         (Some(named), Some(given)) if named.extension() != given.extension() => Err(CliError::usage(
-            format!("--format does not fit the name {name}"),
+            format!("--format does not match the file name {name}"),
             "leave out --format, or change the name",
         )),
         (_, Some(format)) | (Some(format), None) => Ok(format),
         (None, None) => Err(CliError::usage(
-            format!("the name {name} does not tell a format"),
+            format!("cannot infer a format from the name {name}"),
             "end it with .csv, .parquet or .lp, or add --format",
         )),
     }

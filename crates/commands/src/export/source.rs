@@ -233,7 +233,7 @@ impl RowStream {
     async fn next(&mut self, server: &Server) -> Result<Option<v1::ResultRows>, Failure> {
         while !self.has_ended {
             let reply = server.ask(self.replies.message()).await?;
-            let reply = reply.ok_or_else(|| Failure::new(Code::Unreachable, "the answer broke off before its end"))?;
+            let reply = reply.ok_or_else(|| Failure::new(Code::Unreachable, "the response was truncated"))?;
             self.has_ended = reply.end.is_some();
             if self.has_ended {
                 // A stream that is dropped before its trailers is reset, and HTTP/2 limits the number of resets.

@@ -25,7 +25,7 @@ pub(super) fn with_commands(
 ) -> CliError {
     let CliError::Failed { mut failure, help: Some(mut help) } = refusal.error else { return refusal.error };
     let solutions = solve(inputs, options, &refusal.choices, &[], inputs.env.clock.now() + TRIALS_MAX);
-    failure.message += "; nothing is stored";
+    failure.message += "; nothing was written";
     help += match solutions.len() {
         0 => "",
         1 => "\nThis command loads it:",

@@ -172,8 +172,8 @@ impl ImportInputs<'_> {
         choices.extend((!tags.is_empty()).then_some(FlagChoice::Tags(tags)));
         choices.push(FlagChoice::AllowOverwrites);
         let mut remedy =
-            "name the columns that tell such rows apart with --tags or --time-column, or keep only the last \
-                          row with --allow-overwrites"
+            "name the columns that distinguish such rows with --tags or --time-column, or keep only the last row with \
+             --allow-overwrites"
                 .to_owned();
         if options.time.zone.is_none() && checked.overwrites.first.is_some_and(|first| may_be_repeated_hour(first.time))
         {

@@ -23,5 +23,5 @@ pub(super) async fn sum_columns(
             return Ok(sums);
         }
     }
-    Err(Failure::new(Code::Unreachable, "the answer to a count broke off"))
+    Err(Failure::new(Code::Unreachable, "the response to a count was truncated"))
 }

@@ -65,9 +65,9 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
     }
     output::say(&report.overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
     let code = if report.refused < report.lines { Code::PartlyRefused } else { Code::BadRequest };
-    let message = format!("{} of {} would be refused", counted(report.refused, "line"), report.lines);
-    let error = CliError::with_help(Failure::new(code, message), "correct the lines that are named, or the flags");
-    report.findings.outcome(if report.refused == 0 { Ok(()) } else { Err(error) }, "would be refused")
+    let message = format!("{} of {} would be rejected", counted(report.refused, "line"), report.lines);
+    let error = CliError::with_help(Failure::new(code, message), "fix the listed lines, or the flags");
+    report.findings.outcome(if report.refused == 0 { Ok(()) } else { Err(error) }, "would be rejected")
 }
 
 impl DryRunReport {
@@ -158,10 +158,10 @@ impl DryRunReport {
         text.extend(self.findings.notes.iter().map(|note| format!("note: {note}\n")));
         text += routes;
         text.extend(self.would_create.iter().map(|policy| format!("would create {policy}\n")));
-        text += &format!("{} read\n{} would be refused\n", counted(self.lines, "line"), counted(self.refused, "line"));
+        text += &format!("{} read\n{} would be rejected\n", counted(self.lines, "line"), counted(self.refused, "line"));
         text + &list_refused(&self.first_refused, self.refused)
-            + &self.findings.text("would be refused")
-            + "dry run: nothing is stored\n"
+            + &self.findings.text("would be rejected")
+            + "dry run: nothing was written\n"
     }
 }
 

@@ -93,6 +93,9 @@ impl TableFindings {
             {
                 failure
             }
+            Err(CliError::Failed { failure, help: None }) if failure.code == Code::PartlyRefused => {
+                return Err(CliError::with_help(failure, "fix these lines and import the file again"));
+            }
             Err(other) => return Err(other),
         };
         let are_few = self.bad_texts.len() <= NULL_WORDS_MAX
@@ -101,7 +104,7 @@ impl TableFindings {
         let flag = if are_few { format!("--null {}", quoted(&words)) } else { "--null and these words".to_owned() };
         Err(CliError::with_help(
             failure,
-            format!("if such cells mean \"no value\", add {flag}; or correct them, and import again"),
+            format!("if such cells mean \"no value\", add {flag}; or fix them, and import again"),
         ))
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct ColumnArgs {
     /// Measurement of all rows, or the one to copy from InfluxDB [default: as the file says, or the file's name]
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(super) measurement: Option<String>,
-    /// Columns that tell series apart, besides the tags that the file or the database names
+    /// Columns to use as tags, in addition to those that the file or the database defines
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     tags: Vec<String>,
     /// Columns to leave out
@@ -47,10 +47,10 @@ pub(super) struct ColumnArgs {
     /// Types of fields: float, integer, unsigned, boolean or string
     #[arg(long, value_name = "COLUMN=TYPE,…", value_parser = typed_columns)]
     types: Vec<TypedColumns>,
-    /// Further words for a missing value, such as -9999 or MM
+    /// Additional markers for a missing value, such as -9999 or MM
     #[arg(long, value_name = "WORD,…", value_delimiter = ',', allow_hyphen_values = true)]
     null: Vec<String>,
-    /// Store rows that overwrite each other, of which the last one wins; infer no tags
+    /// Allow rows to overwrite each other (the last one wins), and do not infer tags
     #[arg(long)]
     allow_overwrites: bool,
     /// Sheet of a workbook, by name or number [default: the first one that has cells]
@@ -71,7 +71,7 @@ pub(super) struct TimeArgs {
     /// Column of the time, or several: date,hour or year,month,day
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     time_column: Vec<String>,
-    /// Spelling of times as for strptime, such as '%d.%m.%Y %H:%M', or `excel` for the day numbers of a spreadsheet
+    /// Time format as for strptime, such as '%d.%m.%Y %H:%M', or `excel` for the day numbers of a spreadsheet
     #[arg(long, value_name = "PATTERN")]
     time_format: Option<String>,
     /// Zone of times without an offset, such as Europe/Berlin or -05:00 [default: UTC]
@@ -80,7 +80,7 @@ pub(super) struct TimeArgs {
     /// Order of day, month and year in dates such as 03/04/2026: dmy, mdy or ymd
     #[arg(long, value_name = "ORDER")]
     date_order: Option<DateOrder>,
-    /// For local times that occur twice or never, where the order of rows does not tell: earlier, later or skip
+    /// Handling of repeated or skipped local times that the row order does not resolve: earlier, later or skip
     #[arg(long, value_name = "CHOICE")]
     ambiguous_time: Option<AmbiguousTime>,
 }
@@ -88,7 +88,7 @@ pub(super) struct TimeArgs {
 /// The dialect of a text file.
 #[derive(Debug, clap::Args)]
 pub(super) struct TextArgs {
-    /// Character between cells, `tab`, or `space` for columns that are aligned
+    /// Cell delimiter: a character, `tab`, or `space` for aligned columns
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
     /// Decimal mark: point or comma
@@ -97,7 +97,7 @@ pub(super) struct TextArgs {
     /// Character encoding, such as shift_jis [default: UTF-8, UTF-16 or Windows-1252]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
-    /// Lines above the header
+    /// Number of lines to skip before the header
     #[arg(long, value_name = "N")]
     skip_lines: Option<u64>,
     /// Names of the columns of a file without a header

@@ -48,7 +48,7 @@ pub(super) fn find_files(
             search.walk(path)?;
         }
         if search.files.len() == before {
-            output::say(&format!("{} has no data files: was that meant?", path.display()));
+            output::say(&format!("warning: {} has no data files", path.display()));
         }
     }
     if search.files.len() > FILES_MAX {
@@ -62,7 +62,7 @@ impl FileSearch<'_> {
     fn walk(&mut self, folder: &Path) -> Result<(), CliError> {
         let names = self.env.disk.list(folder).map_err(|error| unreadable(&input::name_of(folder), error))?;
         if names.iter().any(|name| name == INCOMPLETE_FILE) {
-            let message = format!("{} is an export that has not ended, so rows are missing", folder.display());
+            let message = format!("{} is an incomplete export, so rows are missing", folder.display());
             let help = format!("export again, or remove {} to import a part", folder.join(INCOMPLETE_FILE).display());
             return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
         }
@@ -71,7 +71,7 @@ impl FileSearch<'_> {
             if is_folder(&*self.env.disk, &path) {
                 self.walk(&path)?;
             } else if UNFINISHED.iter().any(|ending| name.ends_with(ending)) || input::is_stream(&path) {
-                output::say(&format!("warning: skipped {}, which is no complete file", path.display()));
+                output::say(&format!("warning: skipped {}, which is incomplete", path.display()));
             } else {
                 self.add_if_data(InputFile::inspect(self.env, &path, self.format)?)?;
             }
@@ -83,7 +83,7 @@ impl FileSearch<'_> {
         if file.is_data {
             return self.add(file);
         }
-        output::say(&format!("warning: skipped {}, which is of no known format", file.name));
+        output::say(&format!("warning: skipped {}, which has an unknown format", file.name));
         Ok(())
     }
 

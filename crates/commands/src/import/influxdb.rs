@@ -47,7 +47,7 @@ pub(super) struct InfluxArgs {
     /// File with a token or USER:PASSWORD; without it, INFLUX_TOKEN or INFLUX_USERNAME and INFLUX_PASSWORD are read
     #[arg(long, value_name = "FILE")]
     influxdb_credentials: Option<PathBuf>,
-    /// Trust the CAs in this file for an https:// URL, in place of those of the system
+    /// Trust the CAs in this file for an https:// URL, instead of those of the system
     #[arg(long, value_name = "FILE")]
     influxdb_ca_cert: Option<PathBuf>,
 }

@@ -99,7 +99,7 @@ fn changes(existing: &Policies, specs: &[PolicySpec]) -> Result<Vec<PolicyChange
 
 fn check_database_name(existing: &Policies, name: &str) -> Result<(), CliError> {
     let message = match existing.locate(name, "") {
-        _ if !database_name_is_valid(name) => format!("{name:?} is no name of a database: {DATABASE_NAMES}"),
+        _ if !database_name_is_valid(name) => format!("invalid database name {name:?}: {DATABASE_NAMES}"),
         Ok((owner, _)) => format!("the database {name:?} would be merged with a retention policy of {owner:?}"),
         Err(_) => return Ok(()),
     };
@@ -109,5 +109,5 @@ fn check_database_name(existing: &Policies, name: &str) -> Result<(), CliError> 
 
 /// Words a retention: `for ever`, `for 30d`.
 pub(super) fn kept_for(nanos: i64) -> String {
-    Duration::from_nanos(nanos).filter(|_| nanos > 0).map_or_else(|| "for ever".into(), |span| format!("for {span}"))
+    Duration::from_nanos(nanos).filter(|_| nanos > 0).map_or_else(|| "forever".into(), |span| format!("for {span}"))
 }

@@ -25,7 +25,7 @@ use crate::server::Server;
 use crate::terminal::output::{self, counted};
 
 const HIDDEN_HISTOGRAMS: &str =
-    "warning: native histograms are not copied, because Prometheus serves them only from 2.44 on";
+    "warning: native histograms are not copied, because Prometheus serves them only since 2.44";
 const NANOS_PER_MS: i64 = 1_000_000;
 /// Samples that would expire within this time are left out, since the cluster may refuse them.
 const EXPIRY_MARGIN_MS: i64 = 600_000;
@@ -50,7 +50,7 @@ pub(super) struct PrometheusArgs {
     /// File with USER:PASSWORD or a bearer token for that server
     #[arg(long, value_name = "FILE")]
     prometheus_credentials: Option<PathBuf>,
-    /// Trust the CAs in this file for an https:// URL, in place of those of the system
+    /// Trust the CAs in this file for an https:// URL, instead of those of the system
     #[arg(long, value_name = "FILE")]
     prometheus_ca_cert: Option<PathBuf>,
 }
@@ -160,7 +160,7 @@ impl HistoryTarget {
     async fn find(server: &Server, name: String) -> Result<Self, CliError> {
         let reply = server.ask(server.admin().await?.list_databases(v1::ListDatabasesRequest {})).await?.into_inner();
         let policies = policies_from_wire(reply.policies, &reply.databases);
-        let help = format!("create it by `meridian db create {name}`");
+        let help = format!("create it with `meridian db create {name}`");
         let stored = policies.find(&name).map_err(|error| CliError::with_help(error.into(), help))?;
         let settings = reply.metric_settings.into_iter().find(|own| own.database == policies.owner_of(stored));
         let stored = reply.databases.into_iter().find(|database| database.name == stored);

@@ -107,8 +107,8 @@ fn select<'a>(named: &'a BTreeSet<ExportContext>, db: Option<&str>) -> Result<BT
     }
     if selected.is_empty() {
         let names: Vec<String> = named.iter().map(|context| format!("{:?}", context.to_string())).collect();
-        let message = format!("--db {db} would merge {}; nothing is stored", names.join(", "));
-        return Err(CliError::usage(message, "leave out --db to import each under its own name, or name one of them"));
+        let message = format!("--db {db} would merge {}; nothing was written", names.join(", "));
+        return Err(CliError::usage(message, "omit --db to import each under its own name, or specify one of them"));
     }
     Ok(selected)
 }

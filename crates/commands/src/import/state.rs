@@ -67,8 +67,8 @@ where
                     saved
                 }
                 _ => {
-                    let text = format!("{} is no state file of this source, cluster and selection", path.display());
-                    return Err(CliError::usage(text, "remove it, or name another by --state-file FILE"));
+                    let text = format!("{} is not a state file for this source, cluster and selection", path.display());
+                    return Err(CliError::usage(text, "remove it, or name another with --state-file FILE"));
                 }
             },
         };
@@ -134,5 +134,5 @@ fn absolute_path(variable: &str) -> Option<PathBuf> {
 }
 
 fn unusable(error: io::Error) -> CliError {
-    CliError::usage(format!("the state file cannot be used: {error}"), "name another place by --state-file FILE")
+    CliError::usage(format!("the state file cannot be used: {error}"), "name another place with --state-file FILE")
 }

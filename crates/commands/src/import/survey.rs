@@ -51,7 +51,10 @@ impl ExportSurvey {
             let policies = self.lines.len().max(self.retentions.len());
             if policies > POLICIES_MAX {
                 let message = format!("{name} names {policies} retention policies, over the limit of {POLICIES_MAX}");
-                return Err(CliError::with_help(Failure::new(Code::OverLimit, message), "export one database a file"));
+                return Err(CliError::with_help(
+                    Failure::new(Code::OverLimit, message),
+                    "export one database per file",
+                ));
             }
             if is_end {
                 return Ok(());

@@ -204,7 +204,7 @@ fn exit_on_panic<T>(name: &str, decode: impl FnOnce() -> T) -> T {
             output::say(&panic.to_string());
             meridian_env::real::abort();
         }
-        let message = format!("the file is damaged: {}", panic.payload_as_str().unwrap_or("a page cannot be decoded"));
+        let message = format!("the file is corrupt: {}", panic.payload_as_str().unwrap_or("a page cannot be decoded"));
         let error = refusal(&name, &message, "write or copy it again; rows before the damage may be stored");
         output::say(&error.render());
         std::process::exit(error.exit_code().into());

@@ -54,8 +54,8 @@ impl<'a> PlacementChange<'a> {
     pub(super) fn loss(&self) -> Option<String> {
         let Self { name, replication, .. } = self;
         let risk = match replication {
-            1 => " One lost disk then loses data.",
-            2 => " One node that is down then stops writes and reads.",
+            1 => " Losing one disk then loses data.",
+            2 => " A single node failure then stops reads and writes.",
             _ => "",
         };
         let removed = counted(self.removed, "replica");

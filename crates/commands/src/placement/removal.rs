@@ -14,7 +14,7 @@ use crate::terminal::output::{self, counted};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Nodes remove their replicas of its shards; a node that is down does so after its start. `default`
-cannot be dropped. `catalogue` only loses its rules. Asks first on a terminal.
+cannot be dropped. `catalogue` only loses its rules. Prompts for confirmation on a terminal.
 
 Examples:
   meridian placement drop asia --dry-run

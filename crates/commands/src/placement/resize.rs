@@ -88,7 +88,7 @@ pub(super) fn excessive_delay(plan: &v1::PlanMovesReply, asked: i64, limit: Dura
             format!("database {database:?} has stored a point at {}", time(*newest)),
             "a deleted point counts until its database is dropped",
         ),
-        None => ("the last border is that late".to_owned(), "`meridian placement withdraw` takes the last border back"),
+        None => ("the last border is that late".to_owned(), "`meridian placement withdraw` withdraws the last border"),
     };
     let problem = format!(
         "the new shards would start at {}, over {limit} later than --start-in asks, because {cause}",
@@ -108,7 +108,7 @@ fn resize_text(resize: &v1::Resize, is_applied: bool) -> String {
     let earliest = if is_applied { "" } else { ", at the earliest" };
     let expiry = match resize.expires.map(time) {
         Some(expires) => format!("until they expire on {}{earliest}", expires.split('T').next().unwrap_or_default()),
-        None => "for ever: they never expire unless every database has a retention".to_owned(),
+        None => "forever: they never expire unless every database has a retention".to_owned(),
     };
     let earlier = match &resize.old_shards[..] {
         [] => "the earlier ones have expired, and their shards are removed".to_owned(),

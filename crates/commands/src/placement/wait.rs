@@ -109,6 +109,7 @@ async fn repeat<T, F: Future<Output = Result<T, Failure>>>(
 }
 
 fn unfinished(message: String) -> CliError {
-    let help = "the cluster goes on with it: see `meridian cluster status`, and run this again to wait longer";
+    let help =
+        "the change continues in the background: see `meridian cluster status`, and run this again to wait longer";
     CliError::with_help(Failure::new(Code::Unknown, message), help)
 }

@@ -9,12 +9,12 @@ use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::output;
 
-/// Take back the last resize of a placement, if its new shards have never stored a point
+/// Undo the last resize of a placement, if its new shards have never stored a point
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The new shards are removed, and those from before the resize take the points of all later times
 again. Use it for a border that lies too far ahead, since no resize can start before it. Each run
-takes back one resize.
+undoes one resize.
 
 Examples:
   meridian placement withdraw asia --dry-run
@@ -22,7 +22,7 @@ Examples:
 pub(super) struct WithdrawArgs {
     /// Name of the placement
     name: String,
-    /// Say what would happen, and change nothing
+    /// Show what would happen, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -43,7 +43,7 @@ pub(super) async fn run(WithdrawArgs { name, dry_run }: WithdrawArgs, server: &S
     let request = v1::WithdrawBorderRequest { placement: name.clone(), epoch: newest.id, dry_run };
     let after = wait::withdraw(&request, server).await?;
     if !dry_run && after.epochs.iter().any(|epoch| epoch.id == newest.id) {
-        let text = format!("the border at {border} stays: one of its shards has got a point, or did not answer");
+        let text = format!("the border at {border} stays: one of its shards has received a point, or did not answer");
         let help = "see `meridian cluster status`, and run it again";
         return Err(CliError::with_help(Failure::new(Code::NotReady, text), help));
     }

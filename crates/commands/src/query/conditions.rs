@@ -133,7 +133,7 @@ fn before_and(text: &str) -> Result<(&str, Option<&str>), String> {
         Some((_, "&&", _)) => Err("conditions are joined by `and`, not by &&".into()),
         Some(_) => {
             Err("conditions cannot be joined by `or`: for several values of a tag query with TAG=~'a|b', else run the \
-                        command once for each side; a value with such a word stands in double quotes"
+                 command once for each side; a value with such a word must be in double quotes"
                 .into())
         }
     }
@@ -175,8 +175,8 @@ fn in_quotes(text: &str) -> Result<Option<(String, &str)>, String> {
 
 fn no_operator(text: &str) -> String {
     format!(
-        "{:?} has no operator: write TAG=VALUE, TAG!=VALUE, TAG=~REGEX, TAG!~REGEX, or FIELD>VALUE with one of \
-         > >= < <= == <>; a value with `and` in it stands in double quotes",
+        "{:?} has no operator: write TAG=VALUE, TAG!=VALUE, TAG=~REGEX, TAG!~REGEX, or FIELD>VALUE with one of > >= < \
+         <= == <>; a value with `and` in it must be in double quotes",
         text.trim()
     )
 }

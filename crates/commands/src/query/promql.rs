@@ -130,7 +130,7 @@ fn row(tags: &Arc<[v1::Tag]>, seconds: f64, value: Value) -> ResultRow {
 }
 
 fn number(text: &str) -> Result<Value, CliError> {
-    text.parse().map(Value::F64).map_err(|_| malformed(&format!("has the value {text:?}, which is no number")))
+    text.parse().map(Value::F64).map_err(|_| malformed(&format!("has the value {text:?}, which is not a number")))
 }
 
 #[cfg(test)]

@@ -22,11 +22,11 @@ const TIME: &str = "time";
 /// Format of printed rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(super) enum Format {
-    /// For people.
+    /// Human-readable table.
     Table,
-    /// One object a line.
+    /// One object per line.
     Json,
-    /// A header and a record a row.
+    /// A header, then one record per row.
     Csv,
     /// CSV that is safe to open in a spreadsheet.
     ExcelCsv,

@@ -12,10 +12,10 @@ pub(super) struct Steps {
     /// Function to compute for each series at steps in time; --agg then joins the series of a group
     #[arg(long, value_enum, requires = "every", requires = "start")]
     function: Option<Function>,
-    /// Time that a step looks back; the distance of two steps where it is not given
+    /// Lookback period of each step; defaults to the step interval
     #[arg(long, value_name = "SPAN", requires = "function", value_parser = crate::positive_duration)]
     period: Option<Duration>,
-    /// Time after each step for which predict_linear tells the value
+    /// Time after each step for which predict_linear predicts the value
     #[arg(long, value_name = "SPAN", requires = "function", value_parser = crate::positive_duration)]
     ahead: Option<Duration>,
     #[command(flatten)]
@@ -32,7 +32,7 @@ struct Across {
     /// Series of each group to show at each step: those with the least values
     #[arg(long, value_name = "SERIES")]
     bottom: Option<u32>,
-    /// Show the value below which this share of a group's series lies, from 0 to 1
+    /// Show this quantile of each group's series, from 0 to 1
     #[arg(long, value_name = "SHARE")]
     quantile: Option<f64>,
     /// Show how many series of each group have each value

@@ -64,7 +64,7 @@ impl Server {
             (Ok(_), ServerRole::Router) => "a storage node, not a router",
             (Err(tonic::Code::NotFound), ServerRole::Node) => "a router, not a storage node",
             (Err(tonic::Code::NotFound), ServerRole::Router) if failure.code == Code::NoSuchPath => {
-                let message = format!("the cluster does not know this command ({failure})");
+                let message = format!("the cluster does not support this command ({failure})");
                 return Some((message, "upgrade its nodes and routers to this release"));
             }
             (Err(tonic::Code::NotFound), ServerRole::Router) => {

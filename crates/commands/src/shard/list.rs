@@ -108,8 +108,7 @@ pub(super) fn summary(status: &Status) -> String {
     let headless: Vec<_> = status.shards().filter(|group| group.leader.is_none()).map(|group| &*group.id).collect();
     let mut summary = counted(status.shards().count() as u64, "shard") + "\n";
     if !headless.is_empty() {
-        summary +=
-            &format!("without a leader that could be asked: {}; see `meridian cluster status`\n", headless.join(", "));
+        summary += &format!("no reachable leader: {}; see `meridian cluster status`\n", headless.join(", "));
     }
     summary + &status.resizes()
 }

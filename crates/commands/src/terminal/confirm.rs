@@ -10,10 +10,10 @@ use crate::terminal::{input, output};
 /// Flags of a command that discards something.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Confirmation {
-    /// Say what would happen, and change nothing
+    /// Show what would happen, without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask on a terminal
+    /// Do not prompt for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
 }
@@ -24,8 +24,8 @@ impl Confirmation {
         if self.yes || self.dry_run || std::io::stdin().is_terminal() {
             return Ok(());
         }
-        let message = format!("{action} needs --yes where nobody can be asked (stdin is no terminal)");
-        Err(CliError::usage(message, "type the same line with --yes"))
+        let message = format!("{action} needs --yes when stdin is not a terminal");
+        Err(CliError::usage(message, "run the same command with --yes"))
     }
 
     /// Prints `loss`, a sentence that says what is discarded, and on a terminal has `answer` typed. Returns false for
@@ -39,10 +39,10 @@ impl Confirmation {
         if self.yes || !std::io::stdin().is_terminal() {
             return Ok(true);
         }
-        output::say(&format!("Type {answer} to go on:"));
+        output::say(&format!("Type {answer} to continue:"));
         let typed = meridian_env::run(&*env.work, Class::Scan, input::line).await.map_err(CliError::Start)?;
         if typed.trim() != answer {
-            let message = format!("what was typed is not {answer:?}: nothing was changed");
+            let message = format!("the input did not match {answer:?}: nothing was changed");
             return Err(CliError::usage(message, format!("type {answer}, or add --yes")));
         }
         Ok(true)

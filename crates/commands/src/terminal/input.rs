@@ -30,7 +30,7 @@ pub(crate) enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The input begins as gzip, but is damaged or cut off.
-    #[error("it is damaged or cut off gzip: {0}")]
+    #[error("the gzip file is truncated or corrupt: {0}")]
     Gzip(io::Error),
     /// The same for zstd.
     #[error("the zstd file is truncated or corrupt: {0}")]
@@ -45,7 +45,7 @@ impl ReadError {
     pub(crate) fn about(self, name: &str) -> CliError {
         let message = format!("cannot read {name}: {self}");
         match self {
-            Self::Io(_) => CliError::usage(message, "name a file that can be read, or - for stdin"),
+            Self::Io(_) => CliError::usage(message, "specify a readable file, or - for stdin"),
             Self::Gzip(_) => CliError::with_help(Failure::new(Code::BadRequest, message), format!("gzip -t {name}")),
             Self::Zstd(_) => CliError::with_help(Failure::new(Code::BadRequest, message), format!("zstd -t {name}")),
             Self::TooLarge(_) => {
@@ -209,7 +209,7 @@ impl Source {
     /// Tells a person at a terminal that the command waits for input.
     pub(crate) fn prompt_on_terminal(&self) {
         if self.is_stdin && io::stdin().is_terminal() {
-            output::say("Type lines of line protocol and end with ctrl-D.");
+            output::say("Enter line protocol, and end with Ctrl-D.");
         }
     }
 

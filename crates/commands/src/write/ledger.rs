@@ -172,10 +172,10 @@ impl Ledger {
         match refused {
             0 => None,
             refused if refused >= lines => {
-                Some(Failure::new(Code::BadRequest, format!("all {} refused", counted(*lines, "line"))))
+                Some(Failure::new(Code::BadRequest, format!("{} rejected", counted(*lines, "line"))))
             }
             refused => {
-                let text = format!("{} of {} refused; the others are stored", counted(*refused, "line"), lines);
+                let text = format!("{} of {} rejected; the others are stored", counted(*refused, "line"), lines);
                 Some(Failure::new(Code::PartlyRefused, text))
             }
         }

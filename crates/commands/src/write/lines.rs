@@ -62,7 +62,7 @@ impl PieceReader for LineReader {
         }
         self.is_end = self.source.fill_some(&mut self.body, PIECE_BYTES).map_err(|error| error.about(&self.name))?;
         if self.body.is_empty() && self.lines_before == 0 {
-            output::say(&format!("{} is empty: was that meant?", self.name));
+            output::say(&format!("warning: {} is empty", self.name));
         }
         let margin = (!self.is_end).then_some(batch::MARGIN_BYTES);
         let mistaken = if self.has_lines { None } else { encoding::mistaken(&self.body) };
@@ -79,7 +79,7 @@ impl PieceReader for LineReader {
         // Reported once, instead of a refusal for each line.
         let is_refused = !front.verdicts.is_empty() && front.verdicts.iter().all(|(_, verdict)| verdict.is_err());
         if let Some(help) = mistaken.filter(|_| is_refused) {
-            let message = format!("{} is no line protocol, and nothing of it is stored", self.name);
+            let message = format!("{} is not line protocol; nothing was written", self.name);
             return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
         }
         self.lines_before = front.lines_before;
@@ -99,7 +99,7 @@ pub(crate) fn check_line_ends(waiting: &[u8], lines_before: usize) -> Result<(),
     if waiting.len() <= BODY_BYTES_MAX {
         return Ok(());
     }
-    let message = format!("no line ends in {BODY_BYTES_MAX} bytes behind line {lines_before}");
+    let message = format!("no line ends in {BODY_BYTES_MAX} bytes after line {lines_before}");
     Err(CliError::with_help(Failure::new(Code::OverLimit, message), "is this line protocol?"))
 }
 
@@ -151,7 +151,11 @@ mod tests {
         let mut batches = read_ahead(&env, reader(b"\x1f\x8bno", None), 10);
         let error = batches.recv().await.expect("an end").expect_err("damaged");
         assert_eq!(error.exit_code(), 3);
-        assert!(error.render().contains("cannot read points: it is damaged or cut off gzip"), "{}", error.render());
+        assert!(
+            error.render().contains("cannot read points: the gzip file is truncated or corrupt"),
+            "{}",
+            error.render()
+        );
         assert!(batches.recv().await.is_none());
     }
 

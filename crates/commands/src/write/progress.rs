@@ -39,14 +39,14 @@ impl WriteReporter for Progress {
 /// Returns the message for the first ctrl-C.
 pub(super) fn stopping(under_way: usize) -> String {
     let requests = counted(under_way as u64, "request");
-    format!("interrupted: waiting for {requests} under way; after ctrl-C again nobody knows what became of them")
+    format!("interrupted: waiting for {requests} in progress; a second Ctrl-C leaves their outcome unknown")
 }
 
 fn figures(meter: &Meter, ledger: &Ledger, seconds: f64) -> String {
     let Ledger { lines, points, refused, .. } = *ledger;
     let read = if meter.total().is_none() { format!("{} MiB read: ", meter.read() >> 20) } else { String::new() };
     let rate = if seconds > 0.0 { (points as f64 / seconds).round() as u64 } else { 0 };
-    let refused = if refused > 0 { format!(", {} refused", counted(refused, "line")) } else { String::new() };
+    let refused = if refused > 0 { format!(", {} rejected", counted(refused, "line")) } else { String::new() };
     format!("{read}{}, {}, {}/s{refused}", counted(lines, "line"), counted(points, "point"), counted(rate, "point"))
 }
 

@@ -98,7 +98,7 @@ impl Summary {
     pub(crate) fn text(&self, findings: &str) -> String {
         let mut text = format!("{} read\n{} stored\n", counted(self.lines, "line"), counted(self.points, "point"));
         text += &self.replacements();
-        text += &format!("{} refused\n", counted(self.refused, "line"));
+        text += &format!("{} rejected\n", counted(self.refused, "line"));
         text += &list_refused(&self.first_refused, self.refused);
         text += findings;
         text += &self.fates();
@@ -111,7 +111,7 @@ impl Summary {
         let Self { lines, points, refused, .. } = self;
         let (lines, points) = (counted(*lines, "line"), counted(*points, "point"));
         let replacements = self.replacements();
-        format!("{lines}: {points} stored, {} refused\n{replacements}{}", counted(*refused, "line"), self.fates())
+        format!("{lines}: {points} stored, {} rejected\n{replacements}{}", counted(*refused, "line"), self.fates())
     }
 
     /// Renders the number of values that a later line replaced, and how to avoid that.
@@ -123,7 +123,9 @@ impl Summary {
         let mut text = format!("{replaced} replaced by a later line for the same series, field and time\n");
         if self.timeless > 0 {
             let lines = counted(self.timeless, "line");
-            text += &format!("  {lines} without a time: those of one request share one, so give each its own\n");
+            text += &format!(
+                "  {lines} without a timestamp: lines in one request get the same time, so give each its own\n"
+            );
         }
         text
     }
@@ -139,12 +141,14 @@ impl Summary {
             text += &format!("not stored: lines {}\n", list_runs(&self.not_stored_lines));
         }
         if self.stopped.is_some() {
-            let settled = match self.settled_lines.is_empty() {
-                true => "none".to_owned(),
-                false => format!("lines {}, but for those refused", list_runs(&self.settled_lines)),
-            };
-            text += &format!("certainly stored: {settled}\n");
-            text += "lines behind these were not sent\n";
+            if !self.settled_lines.is_empty() {
+                text += &format!("written: lines {}, except those rejected\n", list_runs(&self.settled_lines));
+                text += "the remaining lines were not sent\n";
+            } else if self.unknown_lines.is_empty() && self.points == 0 {
+                text += "nothing was written\n";
+            } else {
+                text += "no line is known to be written in full, and the remaining lines were not sent\n";
+            }
         }
         text
     }
@@ -155,7 +159,7 @@ pub(crate) fn list_refused(first: &[RefusedLine], total: u64) -> String {
     let text: String = first.iter().map(|RefusedLine { line, reason }| format!("  {line}: {reason}\n")).collect();
     match total.saturating_sub(first.len() as u64) {
         0 => text,
-        more => format!("{text}  and {} more\n", counted(more, "line")),
+        more => format!("{text}  and {}\n", counted(more, "more line")),
     }
 }
 

@@ -49,5 +49,5 @@ fn a_run_ends_with_the_code_of_the_worst() {
 #[test]
 fn refused_lines_are_named_by_write() {
     let settled = BatchOutcome { refused: vec![(3, "no fields".into())], unnamed: 2, failure: None };
-    assert_eq!(named(&settled), "line 3: no fields\nand 2 lines more of the same request refused\n");
+    assert_eq!(named(&settled), "line 3: no fields\nand 2 more lines rejected in the same request\n");
 }

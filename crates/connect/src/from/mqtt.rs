@@ -49,7 +49,7 @@ impl MqttSourceSettings {
         let topics = topics.collect();
         let client_id: String = section.required("client_id");
         if client_id.len() > NAME_BYTES_MAX || client_id.trim() != client_id {
-            section.refuse("client_id", format!("use up to {NAME_BYTES_MAX} bytes, without blanks around them"));
+            section.refuse("client_id", format!("use up to {NAME_BYTES_MAX} bytes, without spaces around them"));
         }
         let takes_retained = section.optional("retained").unwrap_or(true);
         Self { connection: MqttConnection::read(section), topics, client_id, takes_retained }
@@ -71,7 +71,7 @@ impl MqttSourceSettings {
     /// Checks the topic of `[rejected]`.
     pub(crate) fn rejected_topic(&self, topic: &str) -> Result<String, String> {
         if topic.contains(['+', '#', '{', '}']) || topic.starts_with('$') || topic.len() > NAME_BYTES_MAX {
-            return Err(format!("{topic:?} is no topic to publish to: leave out +, #, braces and a leading $"));
+            return Err(format!("cannot publish to the topic {topic:?}: leave out +, #, braces and a leading $"));
         }
         match self.topics.iter().any(|pattern| pattern.tags_of(topic).is_some()) {
             true => Err(format!("the pipeline subscribes to {topic:?}, so it would reject its own rejections")),

@@ -55,7 +55,7 @@ impl BatchWarnings {
             tracing::warn!(
                 rows = replacing.len(),
                 example = format!("{measurement} {key:?} {time}"),
-                "rows replace others of the same series and time: add a tag that tells their senders apart, or a time"
+                "rows replace others of the same series and time: add a tag that distinguishes their senders, or a time"
             );
         }
     }

@@ -227,7 +227,7 @@ impl KafkaTarget {
                 }
                 let cause = self.errors.0.lock().last_error.clone();
                 let cause = cause.unwrap_or_else(|| "the topic may be missing, or have no leader".to_owned());
-                self.outage.note(format!("{:?} takes no records: {cause}", self.settings.topic));
+                self.outage.note(format!("{:?} does not accept records: {cause}", self.settings.topic));
                 continue;
             };
             self.pending.pop_front();
@@ -267,14 +267,14 @@ impl KafkaTarget {
         let fatal = self.producer.client().fatal_error().map(|(code, _)| code);
         for cause in error.rdkafka_error_code().into_iter().chain(fatal) {
             if let Some((code, remedy)) = refusal(cause) {
-                return Err(Failure::new(code, format!("the topic {topic:?} refuses records: {cause}; {remedy}")));
+                return Err(Failure::new(code, format!("the topic {topic:?} rejects records: {cause}; {remedy}")));
             }
         }
         if is_about_content(&error) {
             let remedy = "raise max_message_bytes and the topic's limit, or set deletes = false";
-            return Err(Failure::new(Code::OverLimit, format!("{topic:?} refuses a delete: {error}; {remedy}")));
+            return Err(Failure::new(Code::OverLimit, format!("{topic:?} rejects a delete: {error}; {remedy}")));
         }
-        self.outage.pause(format!("{topic:?} takes no records: {error}")).await;
+        self.outage.pause(format!("{topic:?} does not accept records: {error}")).await;
         if fatal.is_some() {
             self.producer = producer(&self.settings, &self.errors)?;
         }

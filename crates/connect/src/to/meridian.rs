@@ -39,7 +39,7 @@ impl MeridianTargetSettings {
     pub(crate) fn read(section: &mut Section<'_>) -> Self {
         let database: String = section.required("database");
         if !database.is_empty() && !database_name_is_valid(split_policy(&database).0) {
-            section.refuse("database", format!("{database:?} is no name of a database: use {DATABASE_NAMES}"));
+            section.refuse("database", format!("invalid database name {database:?}: use {DATABASE_NAMES}"));
         }
         let tags: TagList = section.entries("tags", |tags, name| Some((name.into(), tags.optional(name)?)));
         if let Err(why) = with_tags(SeriesKey::default(), &tags) {

@@ -100,10 +100,10 @@ pub enum LineError {
     #[error("field {0:?} is given twice")]
     DuplicateField(String),
     /// More fields than a measurement may have.
-    #[error("{0} fields are over the limit of {max} a measurement: use more measurements", max = limits::FIELDS_MAX)]
+    #[error("{0} fields are over the limit of {max} per measurement: use more measurements", max = limits::FIELDS_MAX)]
     TooManyFields(usize),
     /// A timestamp that is no whole number.
-    #[error("timestamp {0:?} is no whole number: send one, in a finer precision if need be")]
+    #[error("timestamp {0:?} is not an integer: send one, with a finer precision if necessary")]
     NotATime(String),
     /// A timestamp that can not be stored.
     #[error("timestamp {time} in {precision} is outside 1678-01-01 to 2262-01-01: check the precision of the request")]
@@ -148,17 +148,17 @@ pub enum ValueError {
     #[error("is not finite: leave the field out")]
     NotFinite,
     /// Over the largest float.
-    #[error("is outside the floats, -{max:e} to {max:e}", max = f64::MAX)]
+    #[error("is outside the float range, -{max:e} to {max:e}", max = f64::MAX)]
     FloatRange,
     /// Outside the signed integers.
     #[error(
-        "is outside the integers, {min} to {max}: use a float or an unsigned integer (1u) field",
+        "is outside the integer range, {min} to {max}: use a float or an unsigned integer (1u) field",
         min = i64::MIN,
         max = i64::MAX
     )]
     IntegerRange,
     /// Outside the unsigned integers.
-    #[error("is outside the unsigned integers, 0 to {max}: use an integer (1i) or a float field", max = u64::MAX)]
+    #[error("is outside the unsigned integer range, 0 to {max}: use an integer (1i) or a float field", max = u64::MAX)]
     UnsignedRange,
     /// `0x10`.
     #[error("is hexadecimal: write it in decimal")]
@@ -170,7 +170,7 @@ pub enum ValueError {
     #[error("has a plus sign: leave it out")]
     PlusSign,
     /// A value of none of the five types.
-    #[error("is no float (1.5), integer (1i), unsigned integer (1u), boolean (true) or string (\"text\")")]
+    #[error("is not a float (1.5), integer (1i), unsigned integer (1u), boolean (true) or string (\"text\")")]
     NoValue,
 }
 

@@ -10,16 +10,16 @@ use crate::protobuf::WireError;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The compressed body is invalid.
-    #[error("the body is truncated, or is no snappy block: {0}")]
+    #[error("the body is truncated, or is not a snappy block: {0}")]
     Snappy(String),
     /// The message is invalid.
-    #[error("the body is no valid protobuf message of this path: {0}")]
+    #[error("the body is not a valid protobuf message of this path: {0}")]
     Wire(#[from] WireError),
     /// A data point or a resource is invalid.
-    #[error("the body is no valid protobuf message of this path: {0}")]
+    #[error("the body is not a valid protobuf message of this path: {0}")]
     Message(#[from] prost::DecodeError),
     /// The JSON is invalid, or is not OTLP.
-    #[error("the body is no valid OTLP JSON: {0}")]
+    #[error("the body is not valid OTLP JSON: {0}")]
     Json(String),
     /// The message has the fields of the other version of remote write, which this names.
     #[error("the body is of another version of remote write: send Content-Type application/x-protobuf;proto={0}")]

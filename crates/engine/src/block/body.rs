@@ -42,7 +42,7 @@ pub(crate) enum Corruption {
     Values(#[from] CodecError),
 }
 
-pub(super) const SHORT: Corruption = Corruption::Layout("it is cut short");
+pub(super) const SHORT: Corruption = Corruption::Layout("it is truncated");
 const LEFT_OVER: Corruption = Corruption::Layout("bytes are left over");
 
 /// The columns of a chunk that are read. The others are skipped.
@@ -90,7 +90,7 @@ impl<'a> StoredChunk<'a> {
     /// Takes the times or the numbers of series from the front of the body.
     pub(super) fn take_integers(&mut self) -> Result<EncodedValues<'a>, Corruption> {
         if !(1..=CHUNK_ROWS_MAX).contains(&self.slot.rows.into()) {
-            return Err(Corruption::Layout("its number of rows is none that a chunk can have"));
+            return Err(Corruption::Layout("its row count is invalid"));
         }
         let bytes = &mut self.body;
         match self.format {
@@ -331,7 +331,7 @@ fn take_column_header<'a>(bytes: &mut &'a [u8], kind: ChunkKind, rows: usize) ->
     let presence = take_u8(bytes)?;
     let length = bytes.try_get_u32_le().map_err(|_| SHORT)? as usize;
     if presence > PRESENCE_BITMAP {
-        return Err(Corruption::Layout("a column says unclearly which rows have a value"));
+        return Err(Corruption::Layout("a column has an invalid null marker"));
     }
     let (present, count) = take_presence(bytes, presence == PRESENCE_BITMAP, rows)?;
     let statistics = match kind {

@@ -44,12 +44,13 @@ impl BlockMeta {
             |offset, what| BlockError::Damaged { file: name.to_owned(), offset, what: Corruption::Layout(what) };
         let bytes = file.len()?;
         let Some(footer_at) = bytes.checked_sub(FOOTER_BYTES as u64).filter(|at| *at >= HEADER_BYTES as u64) else {
-            return Err(damaged(0, "it is too short for a block"));
+            return Err(damaged(0, "invalid footer"));
         };
         let (number, database, _) = read_header(file, name)?;
         let mut footer = [0; FOOTER_BYTES];
         file.read_exact_at(&mut footer, footer_at)?;
-        let footer = Footer::take(number, footer_at, &footer).ok_or_else(|| damaged(footer_at, "this is no footer"))?;
+        let footer =
+            Footer::take(number, footer_at, &footer).ok_or_else(|| damaged(footer_at, "invalid block header"))?;
         let Footer { series, rows, points, time_min, time_max, .. } = footer;
         let hash = hash(file, bytes)?;
         Ok(Self { number, database, bytes, hash, series, rows, points, time_min, time_max })
@@ -64,7 +65,7 @@ pub(super) fn read_header(file: &dyn File, name: &Path) -> Result<(u64, Database
     layout::take_header(&header).map_err(|error| match error {
         HeaderError::Version(version) => BlockError::Version { file, version },
         HeaderError::Damaged => {
-            BlockError::Damaged { file, offset: 0, what: Corruption::Layout("this is no header of a block") }
+            BlockError::Damaged { file, offset: 0, what: Corruption::Layout("invalid block header") }
         }
     })
 }

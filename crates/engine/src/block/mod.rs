@@ -61,7 +61,7 @@ pub(crate) enum BlockError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The bytes are not as they were written. This replica must be replaced.
-    #[error("block {} is damaged at byte {offset}: {what}", file.display())]
+    #[error("block {} is corrupt at byte {offset}: {what}", file.display())]
     Damaged {
         /// The file.
         file: PathBuf,

@@ -101,7 +101,7 @@ impl Block {
     /// Reads the whole file, and checks every checksum, every number and the hash of the file.
     pub(crate) fn verify(&self) -> Result<(), BlockError> {
         if meta::hash(&*self.file, self.meta.bytes)? != self.meta.hash {
-            return Err(self.damaged(0, Corruption::Layout("the file has another hash than when it was written")));
+            return Err(self.damaged(0, Corruption::Layout("the file no longer matches its hash")));
         }
         let (index, entries) = (self.index.start(), 0);
         let mut seen = Footer { series: 0, entries, rows: 0, points: 0, index, time_min: i64::MAX, time_max: i64::MIN };

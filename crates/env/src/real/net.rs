@@ -86,8 +86,8 @@ impl Listener for TcpAcceptor {
                     // The remaining descriptors are reserved for files, because a node that cannot write its log must
                     // stop.
                     _ => Err(io::Error::other(format!(
-                        "{peer} was turned away: others have {} connections to this process, all that its limit on \
-                         open files leaves room for; raise that limit (ulimit -Hn, LimitNOFILE=)",
+                        "{peer} was rejected: others have {} connections to this process, all that its limit on open \
+                         files leaves room for; raise that limit (ulimit -Hn, LimitNOFILE=)",
                         self.max - self.reserved
                     ))),
                 },

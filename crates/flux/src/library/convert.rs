@@ -154,7 +154,7 @@ fn length(_: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
 
 fn contains(_: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let Value::List(items) = arguments.value("set")? else {
-        return Err(Fault::new("contains() looks for the value in an array, and the set is none"));
+        return Err(Fault::new("contains() looks for the value in an array, and the set is not one"));
     };
     for item in items.iter() {
         if let Value::Scalar(Scalar::Bool(true)) = operators::apply(Operator::Eq, item, arguments.value("value")?)? {

@@ -128,7 +128,7 @@ pub(crate) fn zone(location: &Value) -> Result<TimeZone> {
 
 /// Returns a time zone by its name.
 pub(crate) fn named_zone(name: &str) -> Result<TimeZone> {
-    let unknown = |_| Fault::new(format!("{name:?} is no time zone: use a name such as Europe/Berlin"));
+    let unknown = |_| Fault::new(format!("invalid time zone {name:?}: use a name such as Europe/Berlin"));
     if name == "UTC" { Ok(TimeZone::UTC) } else { TimeZone::get(name).map_err(unknown) }
 }
 

@@ -30,7 +30,7 @@ fn errors_name_their_place() {
     for (text, message) in [
         ("from(bucket \"b\")", "line 1, column 13: expected \")\", found a value"),
         ("x =\n  |> f()", "line 2, column 3: expected a value, found \"|>\""),
-        ("x = 5 |> f", "line 1, column 10: a pipe leads into a call: write parentheses behind the function"),
+        ("x = 5 |> f", "line 1, column 10: a pipe leads into a call: write parentheses after the function"),
         ("f(5)", "line 1, column 3: arguments have names: write name: value"),
         ("x = (a", "line 1, column 7: expected \")\", found the end of the query"),
         ("f = () => { x = 5 }", "line 1, column 11: a function in braces ends with return"),

@@ -48,7 +48,7 @@ impl TaskSchedule {
         }
         let parser = CronParser::builder().dom_and_dow(true).sloppy_ranges(true).build();
         let schedule = Self::Cron(Box::new(parser.parse(text).map_err(|error| invalid(&error))?));
-        schedule.next_after(0).map(|_| schedule).ok_or_else(|| invalid(&"its time never comes"))
+        schedule.next_after(0).map(|_| schedule).ok_or_else(|| invalid(&"it never matches"))
     }
 
     /// Returns the first time after another, in nanoseconds since 1970.

@@ -13,7 +13,7 @@ impl<'a> Input<'a> {
 
     /// Returns the next `len` bytes.
     pub(super) fn take(&mut self, len: usize) -> Result<&'a [u8], CodecError> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(CodecError::Malformed("they are cut short"))?;
+        let (taken, rest) = self.0.split_at_checked(len).ok_or(CodecError::Malformed("they are truncated"))?;
         self.0 = rest;
         Ok(taken)
     }

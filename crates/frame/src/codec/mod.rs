@@ -95,7 +95,7 @@ pub enum CodecError {
     #[error("{0} values were asked for, and at most {VALUES_MAX} are encoded together")]
     TooMany(usize),
     /// An encoding that does not exist for this type.
-    #[error("encoding {encoding} is none for {values}")]
+    #[error("encoding {encoding} is invalid for {values}")]
     Encoding {
         /// Stored number of the encoding.
         encoding: u8,

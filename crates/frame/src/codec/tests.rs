@@ -427,14 +427,14 @@ fn codes_that_cannot_be_are_refused() {
         (window([65, 2, 3, 4, 3, 0], &rest), "escapes of another number than the codes say"),
         (window(head, &[codes[0], 0b101, others[0]]), "spare bits that are set"),
         (window(head, &[codes[0], codes[1], 0b1_110_001]), "spare bits that are set"),
-        (window(head, &codes), "they are cut short"),
+        (window(head, &codes), "they are truncated"),
         (window(head, &[&rest[..], &[0]].concat()), "bytes are left over"),
         (window([65 | 128, 2, 3, 4, 2, 0], &rest), "words of more than 64 bits"),
         (scaled(&[1], &[0]), "a factor below 2"),
         (scaled(&[0], &[0]), "a factor below 2"),
         (scaled(&[2], &scaled(&[2], &[0])[8..]), "words of more than 64 bits"),
-        (scaled(&[2], &[]), "they are cut short"),
-        (scaled(&[130], &[]), "they are cut short"),
+        (scaled(&[2], &[]), "they are truncated"),
+        (scaled(&[130], &[]), "they are truncated"),
         (scaled(&[255, 255, 255, 255, 255, 255, 255, 255, 255, 2], &[0]), "a number of more than 64 bits"),
         (scaled(&[128, 128, 128, 128, 128, 128, 128, 128, 128, 128, 1], &[0]), "a number of more than 64 bits"),
     ];
@@ -451,7 +451,7 @@ fn what_is_refused_says_why() {
     assert_eq!(read(decode_u64, 1, &[0; 8], 1_025), Err(CodecError::TooMany(1_025)));
     assert_eq!(read(decode_u64, 4, &[0; 8], 1), Err(CodecError::Encoding { encoding: 4, values: "integers" }));
     let text = |error: Result<Vec<u64>, CodecError>| error.expect_err("refused").to_string();
-    assert_eq!(text(read(decode_u64, 0, &[0; 7], 1)), "the values are malformed: they are cut short");
+    assert_eq!(text(read(decode_u64, 0, &[0; 7], 1)), "the values are malformed: they are truncated");
     assert_eq!(text(read(decode_u64, 0, &[0; 9], 1)), "the values are malformed: bytes are left over");
     let spare = [&[0; 8][..], &[3, 0b1000_0000, 0]].concat();
     assert_eq!(read(decode_u64, 2, &spare, 3), Ok(vec![0, 0, 2]));

@@ -88,11 +88,11 @@ fn crafted_tables_are_refused() {
     Crafted { runs: of(&[0]), ..Crafted::default() }.malformed("add up");
     Crafted { runs: of(&[u64::MAX]), ..Crafted::default() }.malformed("add up");
     Crafted { runs: of(&[1, 1]), ..Crafted::default() }.malformed("left over");
-    Crafted { runs: of(&[]), ..Crafted::default() }.malformed("cut short");
+    Crafted { runs: of(&[]), ..Crafted::default() }.malformed("truncated");
     Crafted { keys: 0, series: Vec::new(), runs: words(&[0]), ..Crafted::default() }.malformed("add up");
     Crafted { keys: u32::MAX, ..Crafted::default() }.malformed("more series than rows");
     Crafted { numbers: 1, ..Crafted::default() }.malformed("more series than rows");
-    Crafted { times: plain(&[0; 7]), ..Crafted::default() }.malformed("cut short");
+    Crafted { times: plain(&[0; 7]), ..Crafted::default() }.malformed("truncated");
     Crafted { times: plain(&[0; 16]), ..Crafted::default() }.malformed("left over");
     Crafted { times: [words(&[12]), plain(&[0; 8])[4..].to_vec(), vec![0]].concat(), ..Crafted::default() }
         .malformed("more bytes than values");
@@ -126,14 +126,14 @@ fn crafted_fields_are_refused() {
     malformed(field(b"f", 1, &[2], &plain(&[0; 8])), "which rows have a value");
     malformed(field(b"f", 1, &[1, 0], &plain(&[])), "a field has no value");
     malformed(field(b"f", 1, &[1, 3], &plain(&[0; 16])), "beyond the last row");
-    malformed(field(b"f", 1, &[0], &plain(&[0; 7])), "cut short");
+    malformed(field(b"f", 1, &[0], &plain(&[0; 7])), "truncated");
     malformed(field(b"f", 1, &[0], &plain(&[0; 16])), "left over");
     malformed(field(b"f", 4, &[0], &plain(&[2])), "truth values");
     let text = |length: u64, text: &[u8]| {
         let blocks = [&plain(&length.to_le_bytes())[4..], text].concat();
         field(b"f", 5, &[0], &[&words(&[blocks.len() as u32])[..], &blocks].concat())
     };
-    malformed(field(b"f", 5, &[0], &plain(&[0; 3])), "cut short");
+    malformed(field(b"f", 5, &[0], &plain(&[0; 3])), "truncated");
     malformed(text(1, b""), "do not fill");
     malformed(text(0, b"x"), "do not fill");
     malformed(text(1, b"\xff"), "not UTF-8");

@@ -64,7 +64,7 @@ fn what_cannot_be_computed_window_by_window_is_refused() {
         ("v INTO t FROM m", "needs GROUP BY time"),
         ("v INTO t FROM m GROUP BY time(1h)", "requires at least one aggregate"),
         ("mean(v) FROM m GROUP BY time(1h)", "expected INTO"),
-        ("mean(v) INTO t FROM m GROUP BY time(0s)", "longer than nothing"),
+        ("mean(v) INTO t FROM m GROUP BY time(0s)", "longer than 0s"),
         ("average(*) INTO t FROM m GROUP BY time(1h)", "undefined function"),
         ("1 + cumulative_sum(sum(v)) INTO t FROM m GROUP BY time(1h)", "all earlier windows"),
         ("holt_winters(mean(v), 3, 0) INTO t FROM m GROUP BY time(1h)", "many windows at once"),

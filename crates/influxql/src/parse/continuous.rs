@@ -44,7 +44,9 @@ impl Parser {
         }
         let at = self.at();
         match self.span()? {
-            span if span.is_zero() || span.is_negative() => Err(Fault::at(at, "RESAMPLE takes durations above zero")),
+            span if span.is_zero() || span.is_negative() => {
+                Err(Fault::at(at, "RESAMPLE takes durations greater than zero"))
+            }
             span => Ok(Some(span)),
         }
     }

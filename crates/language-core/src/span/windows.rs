@@ -29,7 +29,7 @@ impl Windows {
     /// Checks the duration of the windows.
     pub fn new(every: Span, offset: Span, zone: TimeZone) -> Result<Self> {
         match every {
-            _ if every.is_zero() || every.is_negative() => Err(Fault::new("windows must be longer than nothing")),
+            _ if every.is_zero() || every.is_negative() => Err(Fault::new("windows must be longer than 0s")),
             Span { months: 1.., nanos: 1.. } => {
                 Err(Fault::new(format!("windows of {every}: use whole months, or no months")))
             }
@@ -205,7 +205,7 @@ pub fn calendar_windows(
     let zone = match zone {
         "" | "UTC" => Ok(TimeZone::UTC),
         name => TimeZone::get(name)
-            .map_err(|_| Fault::new(format!("{name:?} is no time zone: use one such as Europe/Berlin"))),
+            .map_err(|_| Fault::new(format!("invalid time zone {name:?}: use one such as Europe/Berlin"))),
     };
     let borders = zone
         .and_then(|zone| Windows::new(every, Span::nanos(offset), zone))

@@ -73,7 +73,7 @@ fn no_program_exhausts_the_stack() {
     let deep = format!("f# = () => {}f@(){}", "1 + (".repeat(90), ")".repeat(90));
     flux_says(&format!("f0 = () => 1\n{}\nx = f60()", repeated(&deep, 60, "\n")), "256 expressions are nested");
     let chain = "reduce(identity: {f: 1}, fn: (r, accumulator) => ({f: () => accumulator}))";
-    flux_says(&format!("{FROM} |> {chain}"), "a function cannot stand here");
+    flux_says(&format!("{FROM} |> {chain}"), "a function is not allowed here");
 }
 
 #[test]

@@ -405,7 +405,7 @@ fn bad_settings_are_refused() {
     };
     let negative = negative_duration();
     for (command, says) in [
-        (create("-a", true), "is no database name"),
+        (create("-a", true), "invalid database name"),
         (with(Some(vec![]), span(0)), "`shard_by` needs"),
         (with(Some(vec!["a\0".into()]), span(0)), "`shard_by` needs"),
         (with(None, negative), "retention is -1 ns"),
@@ -504,5 +504,5 @@ fn a_drain_ends_by_itself_or_when_it_is_ended() {
     assert_eq!(catalogue.apply(&Command::Undrain { node: NodeId(2), begun: None }), Reply::Drained);
     assert!(catalogue.drains().is_empty());
     let unknown = Command::Drain { node: NodeId(9), until: at(1) };
-    assert_eq!(refused(catalogue.apply(&unknown)).1, "n9 is no node of this cluster");
+    assert_eq!(refused(catalogue.apply(&unknown)).1, "n9 is not a node of this cluster");
 }

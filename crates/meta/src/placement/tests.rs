@@ -178,7 +178,7 @@ fn copies_follow_rules_that_change() {
     let explained = explain(&catalogue, &Reports::default(), ShardId(2)).expect("it is there");
     let why = |node: u32| explained.iter().find(|one| one.node == NodeId(node)).expect("all are").why.clone();
     assert_eq!(why(3), "placement asia wants it elsewhere");
-    assert_eq!(why(4), "placement asia wants no copy in region london");
+    assert_eq!(why(4), "placement asia wants no replica in region london");
     let done = settle(&mut catalogue, &Reports::default());
     assert!(done.moves.len() == 2 && done.moves.iter().all(|planned| planned.reason == crate::MoveReason::Rules));
     for shard in catalogue.shards_of("asia") {

@@ -41,18 +41,19 @@ impl Planner<'_> {
             let (from, to) = (moving.from.map(|from| from.node), moving.to.map(|to| to.node));
             if from == Some(node) {
                 let to = to.map_or_else(|| "away".to_owned(), |to| format!("to {to}"));
-                return format!("its copy goes {to}, by {}", moving.id);
+                return format!("its replica moves {to}, by {}", moving.id);
             }
             if to == Some(node) {
-                let what = from.map_or_else(|| "a further copy".to_owned(), |from| format!("the copy of {from}"));
+                let what =
+                    from.map_or_else(|| "an additional replica".to_owned(), |from| format!("the replica of {from}"));
                 return format!("it gets {what}, by {}", moving.id);
             }
         }
         let is_away = self.lost.contains(&node) || self.catalogue.departure(node).is_some();
         let state = match self.catalogue.departure(node) {
-            Some(Departure::Leaves) => Some("it leaves the cluster"),
+            Some(Departure::Leaves) => Some("it is leaving the cluster"),
             Some(Departure::IsLost) => Some("it is lost"),
-            None if self.lost.contains(&node) => Some("it has been silent for long"),
+            None if self.lost.contains(&node) => Some("it has been down for too long"),
             None if self.reports.absent.contains(&node) => Some("it does not answer"),
             None if self.catalogue.is_drained(node, self.reports.now) => Some("it is drained"),
             None => None,
@@ -61,23 +62,25 @@ impl Planner<'_> {
         let (others, name) = (crowd(&sites, at).0, self.placements[&shard]);
         let rule = self.demand(shard).clash(&sites, at);
         match (state, has_copy) {
-            (Some(state), true) if is_away => format!("{state}, and its copy is to go elsewhere"),
-            (Some(state), true) => format!("{state}, and keeps its copy"),
-            (Some(state), false) => format!("{state}, and gets no copies"),
+            (Some(state), true) if is_away => format!("{state}, and its replica will move"),
+            (Some(state), true) => format!("{state}, and keeps its replica"),
+            (Some(state), false) => format!("{state}, and gets no replicas"),
             (None, true) if self.catalogue.reader_on(shard, node).is_some() => format!("a reader in region {region}"),
             (None, true) if rule.is_some() => format!("placement {name} wants it elsewhere"),
-            (None, true) if others == 0 => format!("the only copy in region {region}"),
-            (None, true) => format!("one of {} copies in region {region}", others + 1),
+            (None, true) if others == 0 => format!("the only replica in region {region}"),
+            (None, true) => format!("one of {} replicas in region {region}", others + 1),
             (None, false) => match rule {
                 Some(Clash::Region) if others == 0 && self.catalogue.reader_rules(name).contains_key(region) => {
                     format!("placement {name} wants only readers in region {region}")
                 }
-                Some(Clash::Region) if others == 0 => format!("placement {name} wants no copy in region {region}"),
-                Some(Clash::Apart(part)) => format!("placement {name} allows one copy a {part}, and there is one"),
-                _ if others > 0 => format!("region {region} has {others} of the copies already"),
+                Some(Clash::Region) if others == 0 => format!("placement {name} wants no replica in region {region}"),
+                Some(Clash::Apart(part)) => {
+                    format!("placement {name} allows one replica per {part}, and there already is one")
+                }
+                _ if others > 0 => format!("region {region} already has {others} of the replicas"),
                 _ => {
                     let copies = self.seats.values().filter(|seats| seats.contains(&node)).count();
-                    format!("other nodes have them, and this one has {copies} copies of others")
+                    format!("other nodes have them, and this one has {copies} replicas of other shards")
                 }
             },
         }

@@ -126,7 +126,7 @@ fn shards_without_a_quorum_hold_up_no_others() {
     assert!(catalogue.moves().count() > 3 * TOWARDS_MAX);
     let stuck = settle(&mut catalogue, &reports).stuck;
     assert_eq!(stuck.iter().map(|stuck| stuck.shard).collect::<BTreeSet<_>>(), stalled);
-    assert!(stuck[0].why.starts_with("it has no majority"));
+    assert!(stuck[0].why.starts_with("it has lost quorum"));
     assert_eq!([on(&catalogue, 4), on(&catalogue, 5)], [stalled.len(); 2]);
 }
 
@@ -195,15 +195,15 @@ fn it_says_why_copies_are_where_they_are() {
     assert_eq!(
         shown(&catalogue, &[4]),
         [
-            "n1 true the only copy in region a",
-            "n2 true the only copy in region b",
-            "n3 true the only copy in region c",
-            "n4 false it does not answer, and gets no copies",
-            "n5 false region b has 1 of the copies already",
+            "n1 true the only replica in region a",
+            "n2 true the only replica in region b",
+            "n3 true the only replica in region c",
+            "n4 false it does not answer, and gets no replicas",
+            "n5 false region b already has 1 of the replicas",
         ]
     );
     remove(&mut catalogue, &[2], Departure::Leaves);
-    assert_eq!(shown(&catalogue, &[])[1], "n2 true it leaves the cluster, and its copy is to go elsewhere");
+    assert_eq!(shown(&catalogue, &[])[1], "n2 true it is leaving the cluster, and its replica will move");
     assert_eq!(explain(&catalogue, &Reports::default(), ShardId(9)), None);
 }
 

@@ -412,7 +412,7 @@ fn what_cannot_be_answered_is_refused() {
     }
     let many = StepQuery { sources: vec![Arc::clone(&query.sources[0]); 10_001], ..query.clone() };
     let error = StepPlan::new(many).expect_err("too many");
-    assert_eq!(error.to_string(), "10001 fields are over the limit of 10000 a query: ask for fewer");
+    assert_eq!(error.to_string(), "10001 fields are over the limit of 10000 per query: ask for fewer");
     let text = Plan::builder("m", grid.range()).fields([("s".to_owned(), FieldType::Str)]).build().expect("valid");
     let error = StepPlan::new(StepQuery { sources: vec![Arc::new(text)], ..query }).expect_err("text has no rate");
     assert_eq!(error.to_string(), "rate is for numbers, and field \"s\" has text: name another field");

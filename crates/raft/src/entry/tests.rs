@@ -74,7 +74,7 @@ fn what_is_no_entry_is_refused_by_name() {
         head[at] = byte;
         decode(&head, payload.clone()).expect_err("refused").to_string()
     };
-    assert_eq!(decode(&head[..24], payload.clone()), Err(EntryError::Malformed("its head is cut short")));
+    assert_eq!(decode(&head[..24], payload.clone()), Err(EntryError::Malformed("its head is truncated")));
     assert_eq!(refused(24, 2, &payload), "the entry has format version 2, this binary reads version 1");
     assert_eq!(refused(25, 2, &payload), "the entry is malformed: its kind is unknown");
     assert_eq!(refused(25, 15, &payload), "the entry is malformed: its kind is unknown");

@@ -28,7 +28,7 @@ impl SegmentFile {
 
     /// Makes the halt for damage at `offset`.
     pub(super) fn damaged(&self, offset: u64, what: impl std::fmt::Display) -> Halt {
-        Halt::data_lost(format_args!("log segment {} is damaged at byte {offset}: {what}", self.name()))
+        Halt::data_lost(format_args!("log segment {} is corrupt at byte {offset}: {what}", self.name()))
     }
 }
 

@@ -105,7 +105,7 @@ impl LogDirectory {
             // The first segment is removed only when a later one is in use.
             return Err(Halt::data_lost(format_args!(
                 "no log segment in {} can be read as one in use, although there are files up to number {highest}, and \
-                 without the first one: what was in use is damaged or missing",
+                 without the first one: what was in use is corrupt or missing",
                 dir.display()
             )));
         }

@@ -153,7 +153,7 @@ pub(crate) fn no_majority(membership: &StoredMembership, has_confirmed: impl Fn(
     let membership = membership.membership();
     let missing = membership.voter_ids().filter(|id| !has_confirmed(*id));
     let nodes: Vec<_> = missing.filter_map(|id| Some(membership.get_node(&id)?.node.to_string())).collect();
-    format!("no majority: {} did not confirm the leader", nodes.join(" and "))
+    format!("no quorum: {} did not confirm the leader", nodes.join(" and "))
 }
 
 /// Returns the number of nodes, counted from the first, that are enough to confirm every claim if all of them confirm.

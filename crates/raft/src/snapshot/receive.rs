@@ -88,7 +88,7 @@ impl SnapshotStaging {
     pub(super) async fn lock(&self) -> Result<OwnedMutexGuard<()>, Status> {
         let clock = &*self.env.clock;
         let lock = Arc::clone(&self.lock).lock_owned();
-        let refused = |Elapsed| refuse(Code::NotReady, "another snapshot for this replica is under way");
+        let refused = |Elapsed| refuse(Code::NotReady, "another snapshot for this replica is in progress");
         deadline(clock, clock.now() + LOCK_WAIT_MAX, lock).await.map_err(refused)
     }
 
@@ -123,7 +123,7 @@ impl SnapshotStaging {
         tracing::info!(dir = %self.dir.display(), files = offer.files.len(), missing, "a snapshot arrives");
         let answer = v1::SnapshotHave { bytes: have.clone() };
         let sent = replies.send(Ok(reply(v1::snapshot_reply::Reply::Have(answer)))).await;
-        sent.map_err(|_| refuse(Code::Unreachable, "the sender has gone"))?;
+        sent.map_err(|_| refuse(Code::Unreachable, "the sender has disconnected"))?;
         for (index, (file, have)) in offer.files.iter().zip(&have).enumerate() {
             if *have < file.bytes {
                 self.take_file(index, file, *have, parts).await?;
@@ -220,7 +220,7 @@ impl SnapshotStaging {
         (index, at, left): (usize, u64, u64),
     ) -> Result<Bytes, Status> {
         let clock = &*self.env.clock;
-        let silent = |Elapsed| refuse(Code::Unreachable, "the sender of the snapshot has fallen silent");
+        let silent = |Elapsed| refuse(Code::Unreachable, "the sender of the snapshot has stopped responding");
         let part = deadline(clock, clock.now() + IDLE_MAX, parts.message()).await.map_err(silent)??;
         let part = part.ok_or_else(|| refuse(Code::BadRequest, "the snapshot's data end before the snapshot does"))?;
         let Some(v1::snapshot_part::Part::Data(data)) = part.part else {
@@ -262,7 +262,7 @@ impl SnapshotStaging {
         let name = file.name.clone();
         tracing::error!(file = name, bytes = file.bytes, "a file of a snapshot has another hash than was offered");
         self.job(move |disk, dir| disk.remove(&path).and_then(|()| disk.sync_dir(dir))).await?;
-        Err(refuse(Code::NotReady, format!("{name} has another hash than was offered: send it again")))
+        Err(refuse(Code::NotReady, format!("{name} does not match the offered hash: send it again")))
     }
 
     /// Runs a job on the staging directory. If no space is left, the sender must wait. If a file is gone, the sender

@@ -256,7 +256,7 @@ async fn send_missing(
         // The receiver could only ask for the file again. So the sender must detect that the file is no longer what was
         // written.
         if hasher.digest128() != file.hash {
-            return Err(suspect(link, transfers, format!("{} has another hash than when it was written", file.name)));
+            return Err(suspect(link, transfers, format!("{} no longer matches its hash", file.name)));
         }
     }
     Ok(())

@@ -116,12 +116,12 @@ async fn check(client: &mut PeerClient<Channel>) {
         (
             [cluster, to, protocol, ("meridian-from", "n2")],
             Code::BadRequest,
-            r#"peer says that it is node "n2", which is no number"#,
+            r#"peer says that it is node "n2", which is not a number"#,
         ),
         (
             [cluster, to, protocol, ("meridian-other", "2")],
             Code::BadRequest,
-            r#"peer says that it is node "", which is no number"#,
+            r#"peer says that it is node "", which is not a number"#,
         ),
     ];
     for (identity, code, message) in cases {

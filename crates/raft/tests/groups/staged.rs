@@ -99,8 +99,8 @@ async fn refusals(client: &mut PeerClient<Channel>) {
         (v1::SnapshotOffer { vote: vote(TERM - 1, true), ..fine() }, "a later leader than its own"),
         (offer(u64::MAX, Vec::new()), "no entry follows the last index"),
         (offer(0, Vec::new()), "membership is none of its entries"),
-        (changed(|offer| offer.applied = Bytes::new()), "the mark is cut short"),
-        (changed(|offer| offer.applied = mark(9).slice(..60)), "cut short"),
+        (changed(|offer| offer.applied = Bytes::new()), "the mark is truncated"),
+        (changed(|offer| offer.applied = mark(9).slice(..60)), "truncated"),
         (changed(|offer| offer.files[0].name = "../block".into()), "a name that names no file"),
         (changed(|offer| offer.files[0].name = ".hidden".into()), "a name that names no file"),
         (changed(|offer| offer.files[0].name = String::new()), "a name that names no file"),
@@ -137,7 +137,7 @@ async fn damage_and_resume(client: &mut PeerClient<Channel>) {
     assert!(answer.expect_err("the rest is missing").contains("end before the snapshot does"));
     let (have, answer) = send(client, fine(), vec![data(1, 300, &[8; 468])]).await;
     assert_eq!(have, [0, 300], "what came before is there");
-    assert!(answer.expect_err("it is not what was offered").contains("another hash than was offered"));
+    assert!(answer.expect_err("it is not what was offered").contains("does not match the offered hash"));
     // Under another name it is another file, and the first one is no longer wanted.
     let (have, _) = send(client, offer(9, vec![file("other", BLOCK)]), vec![data(0, 0, &BLOCK[..10])]).await;
     assert_eq!(have, [0]);
@@ -173,7 +173,7 @@ async fn lost_by_a_failed_sync(client: &mut PeerClient<Channel>, disk: &SimDisk)
     staged.sync_data().expect_err("the sync fails");
     let (have, answer) = send(client, offer(), Vec::new()).await;
     assert_eq!(have, [768]);
-    assert!(answer.expect_err("it is not on the disk").contains("another hash than was offered"));
+    assert!(answer.expect_err("it is not on the disk").contains("does not match the offered hash"));
 }
 
 /// Makes the files of a list whose values are 10 times their indexes in the log: blocks, and the manifest that names

@@ -133,7 +133,7 @@ impl<'a> TemplateParser<'a> {
                 }
                 Some(Token::Sign("=")) => self.variable(at, name).map(|_| variables.push(name))?,
                 Some(Token::Sign(":=")) => (declares, _) = (true, variables.push(name)),
-                _ => return self.fail("expected := behind the variable".into()),
+                _ => return self.fail("expected := after the variable".into()),
             }
             break;
         }

@@ -34,7 +34,7 @@ pub(super) fn tokens(template: &str) -> Result<Vec<(usize, Token<'_>)>, SyntaxEr
         rest = trimmed.map_or(action, |after| &after[1..]);
         let comment = rest.strip_prefix("/*");
         match comment {
-            Some(inside) => rest = inside.split_once("*/").ok_or((open, "the comment has no end".to_owned()))?.1,
+            Some(inside) => rest = inside.split_once("*/").ok_or((open, "unterminated comment".to_owned()))?.1,
             None => tokens.push((open, Token::Sign("{{"))),
         }
         loop {
@@ -47,7 +47,7 @@ pub(super) fn tokens(template: &str) -> Result<Vec<(usize, Token<'_>)>, SyntaxEr
                 break;
             }
             if next.is_empty() || comment.is_some() {
-                return Err((open, "the action has no end: close it with }}".into()));
+                return Err((open, "unterminated action: close it with }}".into()));
             }
             let (token, length) = token(next, has_space).map_err(|reason| (at(next), reason))?;
             tokens.push((at(next), token));

@@ -72,7 +72,7 @@ fn a_mistake_has_its_position() {
         ("a\n{{ $label.job }}", "2:4: the variable $label is not defined"),
         ("{{ if 1 }}{{ $a := 1 }}{{ end }}{{ $a }}", "1:36: the variable $a is not defined"),
         ("{{ $value }", "1:11: unexpected '}'"),
-        ("{{ $value", "1:1: the action has no end"),
+        ("{{ $value", "1:1: unterminated action"),
         ("{{ with $value }}", "1:4: the block has no {{end}}"),
         ("{{ end }}", "1:4: {{end}} belongs to no"),
         ("{{ $value * 100 }}", "1:11: unexpected '*'"),

@@ -31,7 +31,7 @@ pub(super) enum BucketError {
     OtherRegion(String),
     #[error("the clock of this machine is too far from the store's: set it")]
     ClockSkew,
-    #[error("the store refuses the credentials ({0})")]
+    #[error("the store rejects the credentials ({0})")]
     Denied(String),
     #[error("the store answers {status} ({code})")]
     Status { status: StatusCode, code: String },

@@ -108,7 +108,7 @@ impl Variables<'_> {
     fn region(&self) -> Result<&str, Failure> {
         match self.get("AWS_REGION").or(self.get("AWS_DEFAULT_REGION")).unwrap_or("us-east-1") {
             region if is_name(region) => Ok(region),
-            other => Err(bad_setting(format!("{other:?} is no region: set AWS_REGION to one such as eu-central-1"))),
+            other => Err(bad_setting(format!("invalid region {other:?}: set AWS_REGION to one such as eu-central-1"))),
         }
     }
 

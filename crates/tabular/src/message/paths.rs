@@ -25,7 +25,7 @@ impl MessagePath {
         }
         let Some(pointer) = text.strip_prefix('/') else { return Ok(Self { ups: 0, steps: vec![text.to_owned()] }) };
         if pointer.split('~').skip(1).any(|rest| !rest.starts_with(['0', '1'])) {
-            return Err(format!("{text:?} is no JSON pointer: write ~ as ~0, and / in a key as ~1"));
+            return Err(format!("invalid JSON pointer {text:?}: write ~ as ~0, and / in a key as ~1"));
         }
         let steps: Vec<String> = pointer.split('/').map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
         match steps.len() {

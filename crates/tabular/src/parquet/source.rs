@@ -60,7 +60,9 @@ impl ChunkReader for FileCursor {
 
     fn get_bytes(&self, offset: u64, length: usize) -> Result<Bytes> {
         if length as u64 > self.len().saturating_sub(offset) {
-            return Err(ParquetError::EOF(format!("{length} bytes at offset {offset} end behind the file")));
+            return Err(ParquetError::EOF(format!(
+                "{length} bytes at offset {offset} extend past the end of the file"
+            )));
         }
         let mut bytes = vec![0; length];
         self.file.read_exact_at(&mut bytes, offset)?;
@@ -80,8 +82,8 @@ impl From<ParquetError> for TableReadError {
             other => other.to_string(),
         };
         Self::refused(
-            format!("the Parquet file is damaged or incomplete: {cause}"),
-            "copy the file again, or have its program write it again",
+            format!("the Parquet file is truncated or corrupt: {cause}"),
+            "copy the file again, or export it again",
         )
     }
 }

@@ -92,7 +92,7 @@ proptest! {
     fn a_cut_file_is_refused(row in any_row(), end: Index) {
         let mut file = write(&[row], 1).concat();
         file.truncate(end.index(file.len()));
-        prop_assert!(read(file).unwrap_err().to_string().contains("damaged"));
+        prop_assert!(read(file).unwrap_err().to_string().contains("corrupt"));
     }
 }
 

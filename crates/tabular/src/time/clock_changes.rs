@@ -120,7 +120,7 @@ impl ClockChanges {
             if hour.second_pass.is_none() {
                 repeated.merge(&hour.rows);
             } else if notes.is_empty() {
-                notes.push("the order of the rows tells apart the two passes of an hour that is repeated".to_owned());
+                notes.push("the row order distinguishes the two passes of a repeated hour".to_owned());
             }
         }
         let mut all = UndecidedRows::default();
@@ -131,7 +131,9 @@ impl ClockChanges {
         match self.choice {
             Some(AmbiguousTime::Skip) => {
                 let rows = if all.count == 1 { "1 row is".to_owned() } else { format!("{} rows are", all.count) };
-                notes.push(format!("{rows} skipped for a change of the clocks, from line {line} on: {fault}"));
+                notes.push(format!(
+                    "{rows} skipped because of a daylight saving time change, from line {line} on: {fault}"
+                ));
             }
             Some(_) => {}
             None => {

@@ -34,11 +34,11 @@ fn remedy(kind: Kind) -> &'static str {
         Kind::Fix => "change the request",
         Kind::NotFound => "name something that exists, or create it",
         Kind::Exists => "use what is there, or choose another name",
-        Kind::NotAllowed => "ask for the right, or go to the right cluster",
+        Kind::NotAllowed => "get the permission, or connect to the right cluster",
         Kind::Retry => "certainly not applied: send again with the same request id",
         Kind::Overloaded => "certainly not applied: send again later, with the same request id",
         Kind::Unknown => "may or may not be applied: send again with the same request id",
-        Kind::Broken => "a bug or a disk: report it",
+        Kind::Broken => "internal error, from a bug or a disk failure: report it",
     }
 }
 

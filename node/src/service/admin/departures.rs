@@ -63,8 +63,8 @@ fn check_quorums(catalogue: &Catalogue, mut reports: Reports, command: &Command)
         return Ok(());
     }
     let message = format!(
-        "replicas cannot be rebuilt without a majority: keep the disks of all nodes that are down, and start them \
-         to restore {stalled}"
+        "replicas cannot be rebuilt without a quorum: keep the disks of all nodes that are down, and start them to \
+         restore {stalled}"
     );
     Err(Failure::new(Code::BadRequest, message))
 }

@@ -192,7 +192,7 @@ fn check_name(name: &str) -> Result<(), Failure> {
     }
     let cause = match name.chars().find(|c| !identifier_is_valid(&format!("a{c}"))) {
         _ if name.len() > QUOTED_BYTES_MAX => format!("has {} bytes", name.len()),
-        Some(' ') => format!("{name:?} contains a blank"),
+        Some(' ') => format!("{name:?} contains a space"),
         Some(other) => format!("{name:?} contains {other:?}"),
         None => name.chars().next().map_or("is empty".to_owned(), |first| format!("{name:?} starts with {first:?}")),
     };
@@ -276,7 +276,7 @@ mod tests {
             (v1::Placement { lead: vec!["a".into(); 513], ..asia() }, "more than 512 regions"),
             (v1::Placement { voters: vec![region("a", 1), region("a", 2)], ..asia() }, "is named twice"),
             (v1::Placement { voters: vec![region("a", 256)], ..asia() }, "256 voters are over the limit of 15"),
-            (v1::Placement { name: "my asia".into(), ..asia() }, "contains a blank"),
+            (v1::Placement { name: "my asia".into(), ..asia() }, "contains a space"),
             (v1::Placement { name: "1st".into(), ..asia() }, "starts with '1'"),
             (v1::Placement { readers: vec![london; 2], ..asia() }, "1 and 1 readers"),
             (v1::Placement { anywhere: 3, ..asia() }, "not both"),

@@ -43,7 +43,7 @@ impl Node {
         }
         self.wait_for_log(&group, replica, to).await?;
         group.transfer_leader(replica).await.map_err(|error| {
-            let text = format!("{to} cannot take {shard} over from {} now: {error}. Ask again later", self.id);
+            let text = format!("{to} cannot take over {shard} from {} now: {error}. Retry later", self.id);
             (Failure::new(Code::NotReady, text), None)
         })?;
         self.wait_for_leader(&group, to, self.env.clock.now() + TRANSFER_MAX).await
@@ -73,7 +73,7 @@ impl Node {
                 return Err(not_leader(&shard, group.leader()));
             }
             if self.env.clock.now() >= until {
-                let text = format!("{on} lacks entries of {shard}: ask again when it has caught up");
+                let text = format!("{on} lacks entries of {shard}: retry when it has caught up");
                 return Err((Failure::new(Code::NotReady, text), None));
             }
             self.env.clock.sleep(POLL_EVERY).await;

@@ -68,7 +68,7 @@ impl Node {
         for (node, status) in others.iter().zip(node_statuses(&self.env, &addresses).await) {
             let status = status.filter(|status| status.nonce == node.nonce).ok_or_else(|| {
                 let message = format!(
-                    "{} at {} does not answer, so nobody knows what it can read: start it, and try again",
+                    "{} at {} does not answer, so its supported cluster version is unknown: start it, and try again",
                     node.id, node.addr_data
                 );
                 // This code keeps the caller from asking other nodes, which know no more.
@@ -121,7 +121,7 @@ impl Node {
             }
             Err(ProposeError::Moved(leader)) => Err(not_leader(&shard, leader)),
             Err(ProposeError::Unknown(why)) => {
-                let message = format!("{shard} does not go by the rules of {version} yet: {why}");
+                let message = format!("{shard} has not applied cluster version {version} yet: {why}");
                 Err((Failure::new(Code::NotReady, message).retry_after_ms(50), None))
             }
         }

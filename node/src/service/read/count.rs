@@ -90,7 +90,7 @@ impl CountQuery {
         }
         let matcher = |matcher: v1::Matcher| {
             let op = MatchOp::ALL.into_iter().find(|op| *op as i32 == matcher.op);
-            let op = op.ok_or_else(|| bad(format!("{} is no comparison", matcher.op)))?;
+            let op = op.ok_or_else(|| bad(format!("{} is not a comparison", matcher.op)))?;
             Matcher::new(matcher.tag, op, matcher.value).map_err(|error| Failure::new(error.code(), error.to_string()))
         };
         Ok(Self {

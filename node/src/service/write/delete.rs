@@ -52,7 +52,10 @@ async fn propose(
     let version = ClusterVersion::from_number(request.cluster_version);
     let newest_border = request.newest_border.map(checked_time).transpose()?;
     if newest_border.is_some() && version < ClusterVersion::V0_3 {
-        return Err((Failure::new(Code::WrongVersion, format!("the formats of {version} have no borders")), None));
+        return Err((
+            Failure::new(Code::WrongVersion, format!("cluster version {version} does not support borders")),
+            None,
+        ));
     }
     let (kind, payload) = match findings {
         None => encode_delete(request.selection.clone(), newest_border),
@@ -77,14 +80,17 @@ fn check(bytes: &[u8], version: ClusterVersion) -> Result<(), Failure> {
     }
     let selection = Selection::decode(bytes).map_err(|error| Failure::new(error.code(), error.to_string()))?;
     if selection.has_lists() && version < ClusterVersion::V0_3 {
-        return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no lists of tag values")));
+        return Err(Failure::new(
+            Code::WrongVersion,
+            format!("cluster version {version} does not support lists of tag values"),
+        ));
     }
     if selection.longest_value_bytes() > TAG_VALUE_BYTES_OF_0_3_MAX && version < ClusterVersion::V0_4 {
         let message = format!("a tag value of over {TAG_VALUE_BYTES_OF_0_3_MAX} bytes needs cluster version 0.4");
         return Err(Failure::new(Code::OverLimit, message));
     }
     if selection.includes_metric && version < ClusterVersion::V0_3 {
-        return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no metrics")));
+        return Err(Failure::new(Code::WrongVersion, format!("cluster version {version} does not support metrics")));
     }
     Ok(())
 }

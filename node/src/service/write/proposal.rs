@@ -75,7 +75,7 @@ fn check_point_space(node: &Node, group: &Group<Shard>) -> Result<(), Failure> {
             [one] => format!("the disk of {one} is"),
             several => format!("the disks of {} are", list(several, "and")),
         };
-        let message = format!("{disks} full, so no majority can store points: {REMEDY}");
+        let message = format!("{disks} full, so no quorum can store points: {REMEDY}");
         return Err(Failure::new(Code::Overloaded, message).retry_after_ms(1_000));
     }
     if node.disk.level() == DiskLevel::Exhausted {
@@ -90,7 +90,8 @@ pub(crate) fn check_log_writes(node: &Node) -> Result<(), Failure> {
     if node.meta.log_stalled() < DISK_HANGS {
         return Ok(());
     }
-    let message = format!("the disk of {} hangs: it takes no writes until that ends, or another node leads", node.id);
+    let message =
+        format!("the disk of {} is stalled: it accepts no writes until it recovers, or another node leads", node.id);
     Err(Failure::new(Code::NoLeader, message).retry_after_ms(50))
 }
 
@@ -100,8 +101,8 @@ pub(crate) fn check_not_stalled<M: Machine>(group: &Group<M>) -> Result<(), Fail
     let stalled = group.stalled();
     if stalled > STALL_MAX {
         return refused(format!(
-            "nothing was stored for {:.0} s: a majority of the nodes has no space or cannot be reached; see `meridian \
-             cluster status`",
+            "nothing was stored for {:.0} s: too many nodes are out of space or unreachable to form a quorum; see \
+             `meridian cluster status`",
             stalled.as_secs_f64()
         ));
     }
@@ -137,7 +138,7 @@ pub(super) async fn prepare_proposal(
     let request = request_id(entry.request).map_err(|e| plain(e.into()))?;
     if request.session.birth > node.clock.latest().saturating_add(limits::SESSION_AHEAD_NANOS_MAX) {
         let message =
-            format!("the session was born at {}, ahead of this node's clock: set the clocks", request.session.birth);
+            format!("the session was created at {}, ahead of this node's clock: set the clocks", request.session.birth);
         return Err(plain(Failure::new(Code::TimeOutOfRange, message)));
     }
     let bytes = entry.bytes;

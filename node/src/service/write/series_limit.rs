@@ -50,8 +50,8 @@ pub(crate) async fn serve(
 fn reason(node: &Node, shard: ShardId, database: DatabaseId) -> Option<Failure> {
     if let Some((name, limit)) = node.catalogue().reached_series_limit(database, shard) {
         let message = format!(
-            "database {name:?} is at its limit of {limit} series: write to existing ones, or raise it by `meridian db \
-             alter --max-series`"
+            "database {name:?} is at its limit of {limit} series: write to existing ones, or raise it with `meridian \
+             db alter --max-series`"
         );
         return Some(Failure::new(Code::SeriesLimit, message));
     }

@@ -49,7 +49,7 @@ fn failed(dialect: Dialect, code: Code) -> String {
 fn refused_lines_in_both_dialects() {
     let reason = "the line has no measurement before its tags or fields: begin it with a name";
     assert_eq!(written(Dialect::V2, &stored(list(&[]), 5)), "204 ");
-    let message = format!("E0002: 2 of 5 lines were refused and 3 are stored; the first is line 3: {reason}");
+    let message = format!("E0002: 2 of 5 lines were rejected and 3 are stored; the first is line 3: {reason}");
     let lines = format!(r#"[{{"line":3,"reason":"{reason}"}},{{"line":4,"reason":"{reason}"}}]"#);
     assert_eq!(
         written(Dialect::V2, &stored(list(&[3, 4]), 5)),
@@ -59,7 +59,7 @@ fn refused_lines_in_both_dialects() {
         written(Dialect::V1, &stored(list(&[3, 4]), 5)),
         format!(r#"400 {{"error":"partial write: unable to parse: {message}; line 4: {reason}"}}"#)
     );
-    let message = format!("E0002: 1 of 1 lines was refused and nothing is stored; the first is line 1: {reason}");
+    let message = format!("E0002: 1 of 1 lines was rejected and nothing was written; the first is line 1: {reason}");
     assert_eq!(
         written(Dialect::V1, &stored(list(&[1]), 1)),
         format!(r#"400 {{"error":"partial write: unable to parse: {message}"}}"#)
@@ -100,7 +100,7 @@ fn a_hundred_lines_are_named_and_all_are_counted() {
     let numbers: Vec<_> = (1..=250).collect();
     let body = written(Dialect::V2, &stored(list(&numbers), 300));
     assert_eq!(body.matches(r#"{"line":"#).count(), 100);
-    assert!(body.contains("250 of 300 lines were refused and 50 are stored"), "{body}");
+    assert!(body.contains("250 of 300 lines were rejected and 50 are stored"), "{body}");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_failure_of_the_rest_leaves_no_refused_line_unnamed() {
         let failure = Failure::new(Code::NoLeader, "why");
         written(dialect, &Err(FailedWrite { failure, refused: list(refused), rows: 5 }))
     };
-    let message = format!("E0014: why; besides, 2 of 5 lines were refused; the first is line 3: {reason}");
+    let message = format!("E0014: why; besides, 2 of 5 lines were rejected; the first is line 3: {reason}");
     let lines = format!(r#"[{{"line":3,"reason":"{reason}"}},{{"line":4,"reason":"{reason}"}}]"#);
     assert_eq!(
         failed(Dialect::V2, &[3, 4]),

@@ -124,7 +124,7 @@ async fn a_body_that_breaks_off_is_worth_another_try() {
     let error = collect(None, body, &BufferPool::default(), &mut budget.hold()).await.expect_err("cut");
     let failure = Failure::from(error);
     assert_eq!(failure.kind(), meridian_types::Kind::Retry);
-    assert!(failure.message.contains("nothing of it is stored"), "{failure}");
+    assert!(failure.message.contains("nothing was written"), "{failure}");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn only_known_encodings_are_taken() {
     };
     assert_eq!(of("GZIP"), Ok(Encoding::Gzip));
     assert_eq!(of("identity"), Ok(Encoding::Identity));
-    assert_eq!(of("br"), Err("Content-Encoding \"br\" is not served: use gzip or identity".into()));
+    assert_eq!(of("br"), Err("Content-Encoding \"br\" is not supported: use gzip or identity".into()));
     assert!(of("gzip, gzip").is_err());
 }
 

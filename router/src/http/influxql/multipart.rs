@@ -13,7 +13,7 @@ pub(in crate::http) fn boundary(content_type: &str) -> Option<&str> {
 
 /// Returns names and values. A form that is cut off is refused: half a `DELETE` may delete more than the whole.
 pub(in crate::http) fn fields<'a>(body: &'a [u8], boundary: &str) -> Result<FormPairs<'a>, Failure> {
-    let text = str::from_utf8(body).map_err(|error| bad_request(format!("the form is no UTF-8 text: {error}")))?;
+    let text = str::from_utf8(body).map_err(|error| bad_request(format!("the form is not UTF-8 text: {error}")))?;
     split(text, boundary).ok_or_else(|| {
         bad_request("the multipart form is malformed: it needs a name for each part, and its closing boundary".into())
     })

@@ -10,7 +10,7 @@ use crate::consistency::{RequestKind, SESSION_HEADER, STALENESS_HEADER};
 
 pub(super) fn add_headers(operation: &mut Operation, kind: RequestKind) {
     if kind == RequestKind::Read {
-        let description = "The most by which the answer lags, such as `734ms`, if the request has a bound.";
+        let description = "Upper bound on the staleness of the result, such as `734ms`, if the request has a bound.";
         add_header_pair::<MaxStalenessHeader>(operation, STALENESS_HEADER, description);
     }
     let description = "The token for the next request, if this one has a token. Errors may have it too.";

@@ -139,7 +139,7 @@ pub(in crate::http) async fn features(request: ApiRequest) -> ApiResponse {
 /// Liveness check, as `/health`.
 #[utoipa::path(
     get, path = "/-/healthy", operation_id = "prometheus_healthy", tag = "Prometheus",
-    responses((status = 200, description = "The router runs.", body = String)),
+    responses((status = 200, description = "The router is running.", body = String)),
 )]
 pub(in crate::http) async fn healthy() -> &'static str {
     "Meridian is healthy.\n"

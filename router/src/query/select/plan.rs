@@ -37,7 +37,7 @@ pub(super) enum QueryError {
         nanos: i64,
     },
     /// There is an offset, but no length of windows.
-    #[error("offset moves windows, and there are none: give `every`, too")]
+    #[error("an offset requires windows: set `every`")]
     OffsetWithoutWindow,
     /// Windows by the calendar, or empty ones, that cannot be made.
     #[error("{0}")]
@@ -177,7 +177,7 @@ impl CheckedQuery {
 /// Returns windows that begin with months, or by the clocks of a time zone.
 fn calendar_borders(select: &v1::Select, range: TimeRange) -> Result<Borders, QueryError> {
     if select.every == 0 && select.every_months == 0 {
-        return Err(QueryError::Calendar("a time zone moves windows, and there are none: give `every`, too".into()));
+        return Err(QueryError::Calendar("a time zone requires windows: set `every`".into()));
     }
     let length = (select.every_months, select.every, select.offset);
     let borders = calendar_windows(length, &select.time_zone, range, BORDERS_MAX - 1);
@@ -187,13 +187,13 @@ fn calendar_borders(select: &v1::Select, range: TimeRange) -> Result<Borders, Qu
 fn check_with_empty(select: &v1::Select, range: TimeRange) -> Result<(), QueryError> {
     let refused = |text: &str| Err(QueryError::Calendar(text.into()));
     if select.every == 0 && select.every_months == 0 {
-        return refused("empty windows are shown where there are windows: give `every`, too");
+        return refused("showing empty windows requires windows: set `every`");
     }
     if range.start() == Timestamp::MIN || range.end() == Timestamp::END {
-        return refused("empty windows are shown in a range with both ends: give `start` and `end`");
+        return refused("showing empty windows requires a bounded range: set `start` and `end`");
     }
     match select.limit.or(select.group_limit) {
-        Some(_) => refused("empty windows are shown without a limit on rows"),
+        Some(_) => refused("empty windows cannot be combined with a row limit"),
         None => Ok(()),
     }
 }

@@ -102,7 +102,7 @@ fn grid(select: &v1::Select, period: i64, range: TimeRange) -> Result<Grid, Quer
         return refused("a function of series is computed at steps in time: give their distance as `every`, too");
     }
     if range.start() == Timestamp::MIN || range.end() == Timestamp::END {
-        return refused("steps lie in a range with both ends: give `start` and `end`");
+        return refused("steps require a bounded range: set `start` and `end`");
     }
     let [start, end, every] = [range.start().nanos(), range.end().nanos(), select.every].map(i128::from);
     let after = (i128::from(select.offset) - start).rem_euclid(every);
@@ -129,7 +129,7 @@ fn across(sent: Option<Sent>, aggregates: &[i32]) -> Result<Option<Across>, Quer
                 return Err(QueryError::Calendar(text.into()));
             }
             Sent::Quantile(share) if !(0.0..=1.0).contains(&share) => {
-                return Err(QueryError::Calendar(format!("{share} is no quantile: give one from 0 to 1")));
+                return Err(QueryError::Calendar(format!("invalid quantile {share}: use a value from 0 to 1")));
             }
             Sent::Top(count) => Across::Top(count),
             Sent::Bottom(count) => Across::Bottom(count),
@@ -205,7 +205,7 @@ mod tests {
         assert!(says(v1::Select { every: 0, ..good.clone() }, range).contains("`every`"));
         assert!(says(v1::Select { every_months: 1, ..good.clone() }, range).contains("equal distances"));
         assert!(says(v1::Select { time_zone: "Europe/Berlin".into(), ..good.clone() }, range).contains("time zone"));
-        assert!(says(good.clone(), TimeRange::ALL).contains("both ends"));
+        assert!(says(good.clone(), TimeRange::ALL).contains("a bounded range"));
         let many = says(v1::Select { every: 1, ..good.clone() }, range);
         assert!(many.starts_with("60000000000 steps are over the limit"), "{many}");
         let last = v1::Aggregate::Last.into();
@@ -214,7 +214,7 @@ mod tests {
         best.steps.as_mut().expect("steps").across = Some(Sent::Top(3));
         assert!(says(v1::Select { aggregates: vec![sum], ..best.clone() }, range).contains("joined by one aggregate"));
         best.steps.as_mut().expect("steps").across = Some(Sent::Quantile(95.0));
-        assert_eq!(says(best, range), "95 is no quantile: give one from 0 to 1");
+        assert_eq!(says(best, range), "invalid quantile 95: use a value from 0 to 1");
         let function = |function| Some(v1::Steps { function, ..v1::Steps::default() });
         for number in [0, 21, 256 + 1, -1] {
             assert!(says(v1::Select { steps: function(number), ..good.clone() }, range).contains("function of series"));

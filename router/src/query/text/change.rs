@@ -135,7 +135,7 @@ impl QueryService {
 }
 
 fn done_in_part(failure: &Failure) -> Failure {
-    Failure::new(Code::Unknown, format!("the delete may be done in part: send it again; {failure}"))
+    Failure::new(Code::Unknown, format!("the delete may be partly applied: send it again; {failure}"))
 }
 
 /// Selects all rows of a measurement, and perhaps those of the metric with its name.

@@ -188,7 +188,7 @@ async fn a_leader_that_waits_for_its_majority_is_not_named_as_down() {
     let cluster = cluster(None);
     cluster.inner.probes.lock().extend([2, 3].map(|node| (NodeId(node), ProbeResult::Down)));
     let failure = ask_silent_leader(&cluster, AttemptLimit::Repeatable).await;
-    assert_eq!(failure.message, "s1 has no majority: n2 and n3 are down");
+    assert_eq!(failure.message, "s1 has lost quorum: n2 and n3 are down");
 }
 
 #[tokio::test(start_paused = true)]

@@ -28,7 +28,7 @@ async fn write(writer: &mut BatchWriter<()>, values: &[v1::field::Value], router
 const VALUES: [v1::field::Value; 2] = [v1::field::Value::I64(1), v1::field::Value::I64(2)];
 
 fn conflict() -> Failure {
-    Failure::new(Code::TypeConflict, "nothing of the frame is stored")
+    Failure::new(Code::TypeConflict, "the frame was not written")
 }
 
 /// Answers the next request, which must be a list of rows, and refuses some of them. Returns its id.

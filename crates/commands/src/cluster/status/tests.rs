@@ -85,7 +85,7 @@ pub(crate) fn cluster() -> v1::ClusterStatusReply {
 #[test]
 fn a_cluster_in_trouble_is_shown_as_it_is() {
     let status = Status::from(cluster());
-    let found = format!("{}\n---\n{}---\n{}", status.verdict(), status.table(), status.summary());
+    let found = format!("{}\n---\n{}---\n{}", status.headline(), status.table(), status.summary());
     assert_eq!(found, include_str!("../../../testdata/status.txt"));
 }
 

@@ -35,9 +35,7 @@ impl FromStr for Gone {
             "zone" => Ok(Self::Zone(name.into())),
             "provider" => Ok(Self::Provider(name.into())),
             "node" => name.parse().map(Self::Node).map_err(str::to_owned),
-            other => Err(format!(
-                "{other:?} is no part of a cluster: write region=NAME, zone=NAME, provider=NAME or node=n2"
-            )),
+            other => Err(format!("invalid selector {other:?}: use region=NAME, zone=NAME, provider=NAME or node=n2")),
         }
     }
 }
@@ -191,7 +189,7 @@ impl Status {
         if stopped.iter().all(|group| group.voters.len() == 1) {
             return format!("{lost} {verb} the only replica of {what}");
         }
-        format!("{what} would have no majority without {lost}")
+        format!("{what} would lose quorum without {lost}")
     }
 }
 
@@ -258,9 +256,9 @@ mod tests {
         assert_eq!(without(&["region=us"]), Ok(go_on("eu", 2)));
         assert_eq!(without(&["node=n1"]), Ok(go_on("eu", 140)));
         let stopped = without(&["region=eu"]).unwrap();
-        assert!(stopped.contains("STOP: 1 shard (s1) would have no majority without n1 and n2"), "{stopped}");
+        assert!(stopped.contains("STOP: 1 shard (s1) would lose quorum without n1 and n2"), "{stopped}");
         let stopped = without(&["node=n2", "node=n3"]).unwrap();
-        assert!(stopped.contains("STOP: the catalogue would have no majority without n2 and n3"), "{stopped}");
+        assert!(stopped.contains("STOP: the catalogue would lose quorum without n2 and n3"), "{stopped}");
         assert_eq!(without(&["region=asia"]), Err("no node is in region asia".into()));
         for bad in ["eu", "region=", "node=n0", "rack=7"] {
             assert!(bad.parse::<Gone>().is_err(), "{bad}");

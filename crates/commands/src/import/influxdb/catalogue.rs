@@ -85,13 +85,13 @@ async fn apply_buckets(client: &InfluxClient<'_>, policies: &mut [SourcePolicy],
         match buckets.retention(database, name) {
             Some(of_bucket) => *retention = of_bucket,
             None => warn(&format!(
-                "InfluxDB does not tell the retention of {:?}, so it is taken as for ever: see `meridian db alter`",
+                "InfluxDB does not report the retention of {:?}, so rows are kept forever: see `meridian db alter`",
                 format!("{database}/{name}")
             )),
         }
     }
     for bucket in buckets.unmapped().filter(|name| wants_all && !INTERNAL.contains(name)) {
-        warn(&format!("bucket {bucket:?} is not copied: map it to a database by `influx v1 dbrp create`"));
+        warn(&format!("bucket {bucket:?} is not copied: map it to a database with `influx v1 dbrp create`"));
     }
 }
 

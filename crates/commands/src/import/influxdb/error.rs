@@ -12,12 +12,12 @@ const BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
     /// The same request may succeed after a pause.
-    #[error("InfluxDB is not available: {0}")]
+    #[error("InfluxDB is unavailable: {0}")]
     Unavailable(String),
     /// A query for a shorter time may succeed.
-    #[error("InfluxDB does not complete a query: {0}")]
+    #[error("InfluxDB did not complete a query: {0}")]
     Incomplete(String),
-    #[error("InfluxDB demands valid credentials")]
+    #[error("InfluxDB requires valid credentials")]
     Unauthenticated,
     #[error("InfluxDB does not let these credentials read the database")]
     Forbidden,
@@ -25,7 +25,7 @@ pub(super) enum SourceError {
     Tls(String),
     #[error("{0}")]
     Proxy(String),
-    #[error("the server does not answer as InfluxDB does: {0}")]
+    #[error("the server does not respond like InfluxDB: {0}")]
     Malformed(String),
 }
 
@@ -52,7 +52,7 @@ impl From<TransportError> for SourceError {
 impl From<SourceError> for CliError {
     fn from(error: SourceError) -> Self {
         let (code, help) = match error {
-            SourceError::Unavailable(_) => (Code::Unreachable, "check the URL, and that InfluxDB runs"),
+            SourceError::Unavailable(_) => (Code::Unreachable, "check the URL, and that InfluxDB is running"),
             SourceError::Incomplete(_) => {
                 (Code::BadQuery, "see InfluxDB's log, and its settings max-select-*, max-row-limit and query-timeout")
             }
@@ -61,7 +61,7 @@ impl From<SourceError> for CliError {
                 "set INFLUX_USERNAME and INFLUX_PASSWORD, or INFLUX_TOKEN, or give --influxdb-credentials FILE",
             ),
             SourceError::Forbidden => (Code::Forbidden, "use a user or a token of InfluxDB that may read it"),
-            SourceError::Tls(_) => (Code::Tls, "check the URL, or name InfluxDB's CA by --influxdb-ca-cert FILE"),
+            SourceError::Tls(_) => (Code::Tls, "check the URL, or name InfluxDB's CA with --influxdb-ca-cert FILE"),
             SourceError::Proxy(_) => (Code::BadRequest, "NO_PROXY lists the hosts that are reached without a proxy"),
             SourceError::Malformed(_) => {
                 (Code::BadRequest, "check the scheme, port and path of the URL: /ping and /query are added to it")

@@ -44,7 +44,8 @@ impl SourceMeasurement {
         for (field, types) in fields {
             if RESERVED_FIELDS.contains(&&**field) {
                 this.unreadable.push(field.clone());
-                this.warnings.push(format!("InfluxQL cannot read field {field:?}: move it by `influx_inspect export`"));
+                this.warnings
+                    .push(format!("InfluxQL cannot read field {field:?}: move it with `influx_inspect export`"));
                 continue;
             }
             for (rank, field_type) in this.column_types(field, types).into_iter().enumerate() {
@@ -106,8 +107,9 @@ impl SourceMeasurement {
         };
         let mut fields = Vec::new();
         for (column, cell) in self.columns.iter().zip(cells).filter(|(_, cell)| cell.get() != "null") {
-            let value = value(cell.get(), column.field_type)
-                .ok_or_else(|| SourceError::Malformed(format!("field {:?} has a value of no type", column.name)))?;
+            let value = value(cell.get(), column.field_type).ok_or_else(|| {
+                SourceError::Malformed(format!("field {:?} has a value of an unknown type", column.name))
+            })?;
             fields.push(v1::Field { name: column.name.clone(), value: Some(value) });
         }
         let tags = tags.iter().filter(|(_, value)| !value.is_empty());

@@ -183,7 +183,7 @@ impl CopySummary {
         }
         let help = match self.measurements.iter().all(CountComparison::is_complete) {
             true => "the extra points are from other writers, or deleted in InfluxDB: --start and --end leave them out",
-            false => "remove the cause that the summary names, and run the command again: it copies what is missing",
+            false => "fix the problem shown in the summary, and run the command again: it copies what is missing",
         };
         let text =
             format!("counts differ in {differing} of {}", counted(self.measurements.len() as u64, "measurement"));

@@ -52,20 +52,20 @@ pub(super) async fn check(
     let (databases, policies) = crate::db::policies(server).await?;
     for plan @ PolicyPlan { source, database, .. } in plans {
         if !database_name_is_valid(database) {
-            let text = format!("{database:?} is no name of a database: {DATABASE_NAMES}");
-            return Err(CliError::usage(text, "copy each database by --db NAME, and this one with --into OTHER"));
+            let text = format!("invalid database name {database:?}: {DATABASE_NAMES}");
+            return Err(CliError::usage(text, "copy each database with --db NAME, and this one with --into OTHER"));
         }
         if let Some(known) = policies.0.get(database).filter(|known| source.is_default && known.default != source.name)
         {
             let remedy = format!("ALTER RETENTION POLICY {} ON {} DEFAULT", quoted(&source.name), quoted(database));
-            warn(&format!("{database:?} keeps its default policy {:?}: change it by {remedy}", known.default));
+            warn(&format!("{database:?} keeps its default policy {:?}: change it with {remedy}", known.default));
         }
         if let Some(stored) = plan.find(&databases, &policies)
             && cutoff(stored.retention, now) > cutoff(source.retention.nanos(), now).max(start_nanos)
         {
             let [ours, theirs] = [stored.retention, source.retention.nanos()].map(kept_for);
             let text = format!("{:?} keeps rows {ours}, and InfluxDB {theirs}", plan.target());
-            let help = "lengthen it by `meridian db alter --retention`, or leave out the older rows by --start";
+            let help = "lengthen it with `meridian db alter --retention`, or leave out the older rows with --start";
             return Err(CliError::with_help(Failure::new(Code::TimeOutOfRange, text), help));
         }
     }
@@ -85,7 +85,7 @@ pub(super) async fn create(server: &Server, plans: &[PolicyPlan]) -> Result<Vec<
     let stored = plans.iter().map(|plan| {
         plan.find(&databases, &policies).cloned().ok_or_else(|| {
             let failure = Failure::new(Code::NoDatabase, format!("the cluster has no policy {:?}", plan.target()));
-            CliError::with_help(failure, "see `meridian db list`, or choose another name by --db NAME --into OTHER")
+            CliError::with_help(failure, "see `meridian db list`, or choose another name with --db NAME --into OTHER")
         })
     });
     stored.collect()

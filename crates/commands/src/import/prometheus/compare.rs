@@ -151,7 +151,7 @@ impl HistorySummary {
         for (day, samples) in self.missing.iter().take(SHOWN_DAYS_MAX) {
             _ = writeln!(text, "missing from {day} on: {}", counted(*samples, "sample"));
         }
-        self.reasons.iter().for_each(|reason| _ = writeln!(text, "refused: {reason}"));
+        self.reasons.iter().for_each(|reason| _ = writeln!(text, "rejected: {reason}"));
         text
     }
 
@@ -160,9 +160,9 @@ impl HistorySummary {
         let help = match (self.refused, missing) {
             (0, 0) => return Ok(()),
             (0, _) => "series that differ only in a replica label count once; otherwise run the command again",
-            _ => "remove the cause that the summary names, and run the command again",
+            _ => "fix the problem shown in the summary, and run the command again",
         };
-        let text = format!("{} refused, and {} missing", counted(self.refused, "sample"), grouped(missing));
+        let text = format!("{} rejected, and {} missing", counted(self.refused, "sample"), grouped(missing));
         Err(CliError::with_help(Failure::new(Code::PartlyRefused, text), help))
     }
 }

@@ -130,7 +130,7 @@ impl<'a> PrometheusSource<'a> {
         let path = format!("/api/v1/label/{NAME_TAG}/values?{form}");
         let asking = until_settled(&self.server.env, self.server.deadline(), async || self.send(&path, None).await);
         let list = serde_json::from_slice(&asking.await.map_err(with_help)?);
-        match list.map_err(|error| with_help(unexpected(format!("its list of metrics is no such JSON: {error}"))))? {
+        match list.map_err(|error| with_help(unexpected(format!("its list of metrics is invalid JSON: {error}"))))? {
             NameList { data, warnings, is_partial: false } if warnings.is_empty() => Ok(data.unwrap_or_default()),
             NameList { warnings, .. } => {
                 let text = format!("the source's list of metrics is incomplete: {}", warnings.join("; "));
@@ -322,7 +322,7 @@ fn transport(error: TransportError) -> Failure {
 }
 
 fn unexpected(reason: String) -> Failure {
-    Failure::new(Code::BadRequest, format!("the source does not answer as Prometheus does: {reason}"))
+    Failure::new(Code::BadRequest, format!("the source does not respond like Prometheus: {reason}"))
 }
 
 /// Adds the remedy to a failure of the source.
@@ -331,10 +331,10 @@ pub(super) fn with_help(failure: Failure) -> CliError {
         Code::Unauthenticated | Code::Forbidden => {
             "give --prometheus-credentials FILE, and for Mimir --prometheus-tenant"
         }
-        Code::Tls => "check the URL, or name the source's CA by --prometheus-ca-cert FILE",
-        Code::OverLimit => "raise the source's limits, or copy fewer series at a time by --match",
-        Code::BadQuery => "give --label another name, or leave those series out by --match",
-        Code::Unreachable => "check the URL, and that the source runs",
+        Code::Tls => "check the URL, or name the source's CA with --prometheus-ca-cert FILE",
+        Code::OverLimit => "raise the source's limits, or copy fewer series at a time with --match",
+        Code::BadQuery => "give --label another name, or exclude those series with --match",
+        Code::Unreachable => "check the URL, and that the source is running",
         _ => "check the URL: /api/v1/read or /api/v1/export is added to it, and Thanos has neither",
     };
     CliError::with_help(failure, help)

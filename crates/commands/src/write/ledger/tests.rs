@@ -51,7 +51,7 @@ fn refusals_that_the_reply_does_not_name_are_counted() {
     assert_eq!((settled.refused.len(), settled.unnamed), (100, 100));
     assert_eq!(ledger.first_refused.keys().copied().collect::<Vec<_>>(), (1..=10).collect::<Vec<_>>());
     let refusal = ledger.refusal().expect("a refusal");
-    assert_eq!((refusal.code, &*refusal.message), (Code::BadRequest, "all 200 lines refused"));
+    assert_eq!((refusal.code, &*refusal.message), (Code::BadRequest, "200 lines rejected"));
     assert_eq!(Ledger::default().refusal(), None);
 }
 

@@ -70,13 +70,13 @@ impl Checkpoint {
     pub(super) fn parse(text: &str, settings: &ChangesSettings, place: &str) -> Result<Self, Failure> {
         let saved = serde_json::from_str::<Self>(text).ok();
         let Some(saved) = saved.filter(|saved| saved.version == VERSION && !saved.position.is_empty()) else {
-            let text = format!("{place} is damaged or of a newer release: restore it, or delete it to start anew");
+            let text = format!("{place} is corrupt or of a newer release: restore it, or delete it to start over");
             return Err(Failure::new(Code::BadRequest, text));
         };
         if (&saved.database, &saved.measurement) != (&settings.database, &settings.measurement) {
             let text = format!(
-                "{place} is a position in {}, but the pipeline now reads {}: change it back, or delete the position to \
-                 start anew",
+                "{place} is a position in {}, but the pipeline now reads {}: change it back, or delete the position \
+                 to start over",
                 describe(&saved.database, saved.measurement.as_deref()),
                 describe(&settings.database, settings.measurement.as_deref()),
             );

@@ -225,8 +225,8 @@ impl<'a, T: ChangeTarget> FeedDelivery<'a, T> {
     fn report_expired_kept_rows(&mut self, retention: Retention) {
         if let Some(KeptRows { complete_at, measurements, .. }) = &mut self.checkpoint.kept {
             let cause = match measurements.first() {
-                Some(measurement) => format!("while the target refused them, as it does those of {measurement:?}"),
-                None => "while the target refused them".to_owned(),
+                Some(measurement) => format!("while the target rejected them, as it does those of {measurement:?}"),
+                None => "while the target rejected them".to_owned(),
             };
             retention.report_expired(complete_at, &cause, self.source.context);
         }

@@ -118,7 +118,7 @@ impl RefusalProbes {
     fn report(&mut self, refused: &RefusedRow<'_>) {
         let (row, reason) = (row_name(refused.rows.measurement(), refused.row), &refused.reason);
         self.outage.note(format_args!(
-            "rows such as {row} are kept until the target takes them: {reason}. Mend that, or set keep_refused = false"
+            "rows such as {row} are kept until the target takes them: {reason}. Fix that, or set keep_refused = false"
         ));
     }
 }

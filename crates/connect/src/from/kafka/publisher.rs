@@ -57,7 +57,7 @@ impl KafkaPublisher {
             match failure {
                 None => self.outage.end(),
                 Some(error) if is_denial(&error) && !self.was_accepted => {
-                    let why = format!("Kafka refuses the rejections for {:?}: {error}", self.topic);
+                    let why = format!("Kafka rejects the rejections for {:?}: {error}", self.topic);
                     return Err(Failure::new(Code::Forbidden, why));
                 }
                 Some(error) => self.outage.pause(format!("topic {:?}: {error}", self.topic)).await,

@@ -39,7 +39,7 @@ impl RecordTags {
                     (_, Some(("header", header))) if !header.is_empty() => {
                         tags.of_headers.push((name.into(), header.to_owned()));
                     }
-                    _ => return Err(format!("{text:?} is none of topic, key, key:POINTER, header:NAME")),
+                    _ => return Err(format!("{text:?} is not one of topic, key, key:POINTER, header:NAME")),
                 }
                 Ok(())
             })

@@ -173,7 +173,7 @@ impl Subscriber {
                 SubscribeReasonCode::Failure => {
                     return Err(Failure::new(
                         Code::Forbidden,
-                        format!("the broker refuses the subscription to {topic:?}"),
+                        format!("the broker rejects the subscription to {topic:?}"),
                     ));
                 }
                 SubscribeReasonCode::Success(QoS::AtMostOnce) => {

@@ -64,7 +64,7 @@ fn headers(section: &mut Section<'_>) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for key in section.keys() {
         let header = section.parsed(&key, |text| match header_name(&key)? {
-            AUTHORIZATION => Err("a pipeline file holds no secret: use token_file or token_env".to_owned()),
+            AUTHORIZATION => Err("a pipeline file must not contain secrets: use token_file or token_env".to_owned()),
             name => Ok((name, text.parse::<HeaderValue>().map_err(|_| "it must be one line of text".to_owned())?)),
         });
         if let Some((name, value)) = header
@@ -80,7 +80,7 @@ fn header_name(text: &str) -> Result<HeaderName, String> {
     match text.parse() {
         Ok(name) if FIXED_HEADERS.contains(&name) => Err(format!("the header {text} cannot be set")),
         Ok(name) => Ok(name),
-        Err(_) => Err(format!("{text:?} is no name of a header")),
+        Err(_) => Err(format!("invalid header name {text:?}")),
     }
 }
 

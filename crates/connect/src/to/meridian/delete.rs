@@ -117,6 +117,6 @@ fn limited_to(deleted: &DeletedRows, tags: &TagList) -> Option<DeletedRows> {
 }
 
 fn refusal(failure: &Failure) -> Failure {
-    let text = format!("the target refuses a delete: {failure}. To send no deletes, set deletes = false");
+    let text = format!("the target rejects a delete: {failure}. To send no deletes, set deletes = false");
     Failure::new(failure.code, text)
 }

@@ -79,7 +79,7 @@ fn config(url: &str) -> Result<Config, String> {
     let example = "write it as postgres://USER@HOST:5432/DATABASE";
     let mut config = parsed.map_err(|error| format!("{}: {example}", describe(&error)))?;
     if config.get_password().is_some() {
-        return Err("a pipeline file holds no secret: use password_file or password_env".to_owned());
+        return Err("a pipeline file must not contain secrets: use password_file or password_env".to_owned());
     }
     if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
         return Err(format!("it names no host: {example}"));

@@ -42,7 +42,7 @@ fn damage_stays_where_it_is() {
     damaged[HEADER_BYTES + 10] ^= 1;
     let block = open(&damaged, &meta).expect("the damage is in the first series");
     let error = chunks_of(&block, 0, TimeRange::ALL).expect_err("damaged");
-    assert_eq!(error.to_string(), "block block is damaged at byte 24: this is not the directory of its series");
+    assert_eq!(error.to_string(), "block block is corrupt at byte 24: this is not the directory of its series");
     assert_eq!(all_rows(&chunks_of(&block, 3, TimeRange::ALL).expect("read")), series[&3]);
     let _ = block.verify().expect_err("damaged");
 }

@@ -71,6 +71,6 @@ fn damaged_times_show_in_each_series_that_has_them() {
     bytes[layout::HEADER_BYTES + 30] ^= 1;
     let block = open(&bytes, &meta).expect("opened");
     let error = chunks_of(&block, 2, TimeRange::ALL).expect_err("damaged");
-    assert_eq!(error.to_string(), "block block is damaged at byte 24: the checksum of these times differs");
+    assert_eq!(error.to_string(), "block block is corrupt at byte 24: the checksum of these times differs");
     assert_eq!(chunks_of(&block, 3, TimeRange::ALL).expect("of the other host").len(), 2);
 }

@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 use crate::TlsError;
 
-const RENEW: &str = "renew it by `meridian cert create`";
+const RENEW: &str = "renew it with `meridian cert create`";
 /// Keys that ring can use.
 pub(super) const KEY_KINDS: &str = "ECDSA P-256 or P-384, Ed25519, or RSA of 2,048 bits or more";
 
@@ -34,7 +34,9 @@ pub(super) fn explain_foreign(error: io::Error) -> io::Error {
         Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
         ) => "the certificate lacks the key usage serverAuth".into(),
-        Error::AlertReceived(AlertDescription::CertificateRequired) => "the server demands a client certificate".into(),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            "the server requires a client certificate".into()
+        }
         other => return explain(other).into(),
     };
     TlsError::Refused(cause).into()
@@ -45,17 +47,17 @@ pub(super) fn explain(error: &Error) -> TlsError {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => return TlsError::NotSpoken,
         Error::InvalidCertificate(error) => format!("the certificate {}", of_certificate(error)),
         Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            format!("the other side refuses our certificate as expired: {RENEW}, or set the clocks")
+            format!("the peer rejects our certificate as expired: {RENEW}, or set the clocks")
         }
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
-            "the other side does not trust the CA of our certificate: add that CA to its ca.crt or --ca-cert".into()
+            "the peer does not trust the CA of our certificate: add that CA to its ca.crt or --ca-cert".into()
         }
         Error::AlertReceived(AlertDescription::BadCertificate | AlertDescription::CertificateUnknown) => {
-            "the other side refuses our certificate: check its host names and its CA".into()
+            "the peer rejects our certificate: check its host names and its CA".into()
         }
         Error::AlertReceived(AlertDescription::HandshakeFailure) => format!(
-            "the other side ends the handshake: it needs TLS 1.2 or 1.3, and a key that is {KEY_KINDS}; or it demands \
-             a client certificate"
+            "the peer aborted the handshake: it needs TLS 1.2 or 1.3, and a key that is {KEY_KINDS}; or it requires a \
+             client certificate"
         ),
         other => other.to_string(),
     })
@@ -68,7 +70,7 @@ fn of_certificate(error: &CertificateError) -> String {
             format!("is not valid before {}: set the clocks", time(*not_before))
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is not signed by a trusted CA: add its CA to ca.crt, or name it by --ca-cert".into()
+            "is not signed by a trusted CA: add its CA to ca.crt, or name it with --ca-cert".into()
         }
         CertificateError::NotValidForNameContext { expected, presented } if presented.is_empty() => {
             format!("is not valid for the host {}: create it with that host as a subjectAltName", expected.to_str())
@@ -89,7 +91,7 @@ fn of_certificate(error: &CertificateError) -> String {
             "has an unsupported kind of signature: its CA needs a key that is {KEY_KINDS}, and must sign with SHA-256 \
              or SHA-384"
         ),
-        CertificateError::BadEncoding => "is damaged".into(),
+        CertificateError::BadEncoding => "is corrupt".into(),
         CertificateError::Other(other) => match other.0.downcast_ref() {
             Some(webpki::Error::CaUsedAsEndEntity) => {
                 "is that of a CA (CA:TRUE), and is not trusted as a server's: name this very certificate as the \

@@ -201,7 +201,7 @@ pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
 pub(super) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let certificates: Vec<CertificateDer<'static>> = read_pem(path, "certificate")?;
     match certificates.iter().position(|der| parse(der).is_none()) {
-        Some(at) => Err(in_file(path, format!("certificate {} is damaged or truncated: copy the file again", at + 1))),
+        Some(at) => Err(in_file(path, format!("certificate {} is truncated or corrupt: copy the file again", at + 1))),
         None => Ok(certificates),
     }
 }
@@ -216,7 +216,7 @@ fn read_key(
         rustls::Error::InconsistentKeys(_) => {
             in_file(path, format!("the key does not match the certificate in {CERTIFICATE}: copy both files together"))
         }
-        _ => in_file(path, format!("the key is damaged, or of another kind than {KEY_KINDS}")),
+        _ => in_file(path, format!("the key is corrupt, or of another kind than {KEY_KINDS}")),
     })
 }
 
@@ -232,7 +232,7 @@ pub(super) fn read_pem<T: PemObject>(path: &Path, kind: &str) -> Result<Vec<T>, 
         Ok(_) if lines.is_empty() => "the file is empty".to_owned(),
         Ok(_) if !is_cut => format!("the file has no {kind} in PEM"),
         Ok(_) | Err(pem::Error::MissingSectionEnd { .. }) => "the PEM is truncated: copy the file again".to_owned(),
-        Err(_) => "the PEM is damaged or truncated: copy the file again".to_owned(),
+        Err(_) => "the PEM is truncated or corrupt: copy the file again".to_owned(),
     };
     Err(in_file(path, why))
 }

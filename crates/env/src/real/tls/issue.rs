@@ -54,10 +54,10 @@ impl CertificateAuthority {
         let certificates = read_certificates(certificate_path)?;
         let key: PrivateKeyDer<'static> = read_pem(key_path, "private key without a passphrase")?.swap_remove(0);
         let key = KeyPair::try_from(&key).map_err(|_| {
-            let convert = "convert it by `openssl pkcs8 -topk8 -nocrypt`";
+            let convert = "convert it with `openssl pkcs8 -topk8 -nocrypt`";
             in_file(
                 key_path,
-                format!("the key is damaged, of another kind than {KEY_KINDS}, or not in PKCS #8: {convert}"),
+                format!("the key is corrupt, of another kind than {KEY_KINDS}, or not in PKCS #8: {convert}"),
             )
         })?;
         let mut all = certificates.iter().filter_map(|der| Some((der, parse(der)?)));

@@ -60,7 +60,7 @@ fn the_others_must_be_able_to_hold_all_copies() {
     assert_eq!(refused, format!("without n2, {too_few}"), "one after the other");
     assert_eq!(catalogue.apply(&remove(&[1], None)), Reply::Leaving);
     assert_eq!(catalogue.apply(&remove(&[2], Some(Departure::Leaves))), Reply::Leaving, "the other one stays");
-    assert!(says(catalogue.apply(&remove(&[9], None))).contains("n9 is no node"));
+    assert!(says(catalogue.apply(&remove(&[9], None))).contains("n9 is not a node"));
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn a_replica_moves_step_by_step() {
         (Some(NodeId(1)), Some(Replica { id: ReplicaId(7), node: NodeId(4) }), MovePhase::Copying)
     );
     assert_eq!(moving(catalogue.apply(&move_(1, 1, 4))), begun, "asked again");
-    assert!(says(catalogue.apply(&move_(1, 2, 4))).contains("on its way already, by m1"));
+    assert!(says(catalogue.apply(&move_(1, 2, 4))).contains("already being moved, by m1"));
     let before = replicas(&catalogue);
     let members = begun.voters_of(&catalogue.shards()[&ShardId(1)]).into_keys().collect::<BTreeSet<_>>();
     let finish = step(1, MoveStep::Finish(members));

@@ -22,10 +22,10 @@ fn what_older_nodes_cannot_follow_is_refused_until_all_can() {
     for command in &newer {
         let (code, says) = refused(catalogue.apply(command));
         assert_eq!(code, Code::WrongVersion, "{command:?}");
-        assert!(says.contains("formats of 0.2, and the cluster writes those of 0.1"), "{says}");
+        assert!(says.contains("cluster version 0.2, and the current version is 0.1"), "{says}");
     }
     let (code, says) = refused(catalogue.apply(&raise(&ALL[..2])));
-    assert_eq!((code, says.starts_with("n3 runs 0.1, which cannot read")), (Code::WrongVersion, true), "{says}");
+    assert_eq!((code, says.starts_with("n3 runs 0.1, which does not support")), (Code::WrongVersion, true), "{says}");
     assert_eq!(catalogue.encode(), before, "nothing has changed");
     assert_eq!(catalogue.apply(&raise(&ALL)), Reply::Raised(ClusterVersion::V0_2));
     for command in &newer {

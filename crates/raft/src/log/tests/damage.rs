@@ -83,7 +83,7 @@ async fn after_a_clean_close_a_flipped_bit_is_found_or_harmless() {
         match reopen(&damaged).await {
             Ok(state) => assert_eq!(Some(&state), states.last(), "{name} at {at}"),
             Err(halt) => {
-                assert!(halt.reason.contains(name) && halt.reason.contains("damaged at byte"), "{halt}");
+                assert!(halt.reason.contains(name) && halt.reason.contains("corrupt at byte"), "{halt}");
                 halts += 1;
             }
         }
@@ -228,7 +228,7 @@ async fn in_a_worn_log_a_flipped_bit_is_found_or_harmless() {
         match reopen(&damaged).await {
             Ok(found) => assert_eq!(found, state, "{name} at {at}"),
             Err(halt) => {
-                assert!(halt.reason.contains(name) && halt.reason.contains("damaged at byte"), "{halt}");
+                assert!(halt.reason.contains(name) && halt.reason.contains("corrupt at byte"), "{halt}");
                 halts += 1;
             }
         }

@@ -56,7 +56,7 @@ async fn damage_that_stops_a_node_is_told() {
         assert_eq!(told.is_some(), opened.is_err(), "{name} at {at}: {told:?}, {opened:?}");
         if let (Some(told), Err(halt)) = (told, opened) {
             let damage = told.damage.as_ref().expect("found by it");
-            assert!(halt.reason.contains(&format!("damaged at byte {}", damage.offset)), "{damage:?}, {halt}");
+            assert!(halt.reason.contains(&format!("corrupt at byte {}", damage.offset)), "{damage:?}, {halt}");
             assert!(halt.reason.contains(name) && told.path.ends_with(name), "{told:?}, {halt}");
             halts += 1;
         }

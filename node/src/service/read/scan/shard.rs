@@ -197,7 +197,7 @@ fn open_views(
 ) -> Result<(ViewPosition, Vec<View>), Failure> {
     let position = checked_position(group, machine, database)?;
     let view = |source: &Arc<Plan>| match machine.engine().outdated(database.id, source) {
-        Some(field) => Err(Failure::new(Code::TypeConflict, format!("field {field:?} has become one of floats"))),
+        Some(field) => Err(Failure::new(Code::TypeConflict, format!("field {field:?} has become a float field"))),
         None => Ok(machine.engine().view(database.id, source)),
     };
     Ok((position, plan.sources().iter().map(view).collect::<Result<_, _>>()?))
