@@ -259,7 +259,7 @@ mod tests {
         for (text, start) in [
             ("r.value >=", "character 11: expected"),
             ("x = 1", "write one expression"),
-            ("value > 1", "character 1: \"value\" is not known"),
+            ("value > 1", "character 1: \"value\" is not defined"),
             ("math.absolute(x: 1.0)", "character 1: math.absolute() is not supported"),
             ("r.value * 2", "character 11: float * int is not possible"),
             ("if r.quality then 1 else 2", "character 1: a condition is a bool"),

@@ -104,7 +104,7 @@ mod tests {
         ] {
             assert_eq!(
                 message(op, value, "state", true, &two),
-                format!("\"state\" is a field of \"web\", and no tag: {instead}")
+                format!("\"state\" is a field of \"web\", not a tag: {instead}")
             );
         }
         let group = "\"up\" is a field of \"web\", not a tag: only tags can be grouped by; its tags are az, host";

@@ -165,7 +165,11 @@ mod tests {
         let text = toml::to_string(&made).expect("plain fields");
         assert_eq!(read(text.as_bytes(), Path::new("d"), None, Some(4)).expect("the same"), made);
         let other = read(text.as_bytes(), Path::new("d"), None, Some(5)).expect_err("another number");
-        assert!(other.render().starts_with("error: d was made with --regions x,y --shards 4\n"), "{}", other.render());
+        assert!(
+            other.render().starts_with("error: d was created with --regions x,y --shards 4\n"),
+            "{}",
+            other.render()
+        );
         let old = says("version = 1\ncluster = \"5f\"\nformed = true\nshards = 8\nnodes = []\n");
         assert!(
             old.starts_with("error[E0022]: d was created by another version of meridian: its format is 1"),

@@ -61,6 +61,6 @@ mod tests {
         (ledger.lines, ledger.points, ledger.refused) = (10, 8, 2);
         let piped = Meter::new(None);
         piped.set(5 << 20);
-        assert_eq!(figures(&piped, &ledger, 2.0), "5 MiB read: 10 lines, 8 points, 4 points/s, 2 lines refused");
+        assert_eq!(figures(&piped, &ledger, 2.0), "5 MiB read: 10 lines, 8 points, 4 points/s, 2 lines rejected");
     }
 }

@@ -85,7 +85,7 @@ fn what_nobody_can_take_waits_for_a_new_node() {
     remove(&mut catalogue, &[3], Departure::IsLost);
     let planned = plan(&catalogue, &Reports::default());
     assert_eq!((planned.moves.len(), planned.stuck.len()), (0, 2));
-    assert!(planned.stuck[0].why.ends_with("start another one"), "{}", planned.stuck[0].why);
+    assert!(planned.stuck[0].why.ends_with("start another node"), "{}", planned.stuck[0].why);
     assert_eq!(catalogue.apply(&joins(4, "c")), Reply::Joined(NodeId(4)));
     let absent = Reports { absent: [NodeId(4)].into(), ..Reports::default() };
     assert_eq!(plan(&catalogue, &absent).stuck.len(), 2, "it is not there yet");

@@ -59,8 +59,8 @@ fn what_is_no_selection_is_refused() {
         assert_eq!(error.code(), code, "{error}");
         assert!(error.to_string().contains(part), "{error}");
     };
-    refused(builder().measurement(Some(String::new())), Code::BadRequest, "no name");
-    refused(builder().measurement(Some("a\0".into())), Code::BadRequest, "no name");
+    refused(builder().measurement(Some(String::new())), Code::BadRequest, "invalid measurement name");
+    refused(builder().measurement(Some("a\0".into())), Code::BadRequest, "invalid measurement name");
     let many = vec![matcher("a", MatchOp::Eq, "b"); MATCHERS_MAX + 1];
     refused(builder().matchers(many), Code::OverLimit, "65 matchers");
     refused(builder().matchers([matcher("a", MatchOp::Re, "b.*")]), Code::BadRequest, "\"a\" has =~");

@@ -54,7 +54,7 @@ fn a_replica_moves_step_by_step() {
     assert!(catalogue.move_of(ShardId(1)).is_none());
     assert_eq!(catalogue.replica_on(shard, NodeId(1)), None);
     assert!(says(catalogue.apply(&move_(1, 1, 4))).contains("n1 has no replica of s1"));
-    assert!(says(catalogue.apply(&move_(1, 2, 3))).contains("n3 has a replica of s1 already"));
+    assert!(says(catalogue.apply(&move_(1, 2, 3))).contains("n3 already has a replica of s1"));
     assert!(says(catalogue.apply(&step(9, MoveStep::Cancel))).contains("there is no move m9"));
 }
 
