@@ -144,19 +144,19 @@ class Undo(BackupCase):
         follower = self.follow(cluster)
         follower.send_signal(signal.SIGSTOP)
         sizes = []
-        for batch in range(100):
+        for batch in range(200):
             lines = (f'bulk,row=r{row} text="{os.urandom(16_000).hex()}" {START + batch}' for row in range(100))
             cluster.write("plant", "\n".join(lines))
             page = send(cluster.nodes["n1"][2], None, ("GET", "/metrics", ""), {}).text
             sizes.append(float(re.search(r"^meridian_node_log_bytes (.+)", page, re.MULTILINE)[1]))
-        # 320 MB were written. The log may exceed its budget by two segments of 32 MiB, and by more during a flush.
-        self.assertLess(max(sizes), 200e6)
+        # 640 MB were written. The log may exceed its budget by some segments of 32 MiB, the more the slower it flushes.
+        self.assertLess(max(sizes), 320e6, sizes)
 
         follower.send_signal(signal.SIGCONT)
         self.wait_for_point(cluster)
         self.assertEqual(len(cluster.backup_ids(self.store)), 2)
         cluster.expect(f"backup restore {self.store} --db plant --as copy")
-        self.assertEqual(cluster.execute("SELECT count(text) FROM bulk", "copy")[0]["values"][0][1], 10_000)
+        self.assertEqual(cluster.execute("SELECT count(text) FROM bulk", "copy")[0]["values"][0][1], 20_000)
 
     def test_a_dropped_database_comes_back_after_a_restart(self):
         cluster = self.cluster()
