@@ -14,5 +14,5 @@ export async function measureAssets(harness) {
     assert.ok(served.equals(await readFile(new URL(name, SOURCES))), `the router serves another ${name}: build it`);
     bytes += served.length;
   }
-  return [{ name: "assets in KB", value: bytes / 1000, limit: 300, detail: `${names.length} files` }];
+  return [{ name: "assets in KB", value: bytes / 1000, limit: 400, detail: `${names.length} files` }];
 }

@@ -1,4 +1,4 @@
-// Compares the calls to nodes that twenty open Cluster pages cause with those of one.
+// Compares the calls to nodes that twenty open Overview pages cause with those of one.
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,7 +11,7 @@ const TURNS = 3;
 const TURN_MS = 20_000;
 const STAGGER_MS = 100;
 
-/** A page refreshes 2 s after each answer. */
+/** The page refreshes the status 2 s after each answer, as the Cluster page does, and also asks for the load. */
 const REFRESHES_MIN = 8;
 
 /** @type {import("./main.js").Benchmark} */
@@ -41,7 +41,7 @@ async function callsCausedBy(harness, tabs) {
     tab.on("response", (response) => {
       if (response.ok() && response.url().endsWith("/api/status")) refreshes[viewer]++;
     });
-    await tab.evaluate(() => location.assign("#/cluster"));
+    await tab.evaluate(() => location.assign("#/overview"));
     await sleep(STAGGER_MS);
   }
   const before = await nodeCalls(harness);

@@ -6,6 +6,7 @@
 
 mod allocator;
 mod completion;
+mod import_worker;
 mod inspect;
 mod log;
 mod serve;
@@ -38,7 +39,7 @@ use crate::serve::{dev, node, router, sizing};
 #[derive(Debug, Parser)]
 #[command(name = "meridian", version, after_help = AFTER_HELP)]
 struct Cli {
-    /// gRPC address of a router, or several with commas to fail over [default: 127.0.0.1:7171]
+    /// gRPC address of a router, or a comma-separated list for failover [default: 127.0.0.1:7171]
     #[arg(
         long,
         global = true,
@@ -48,7 +49,7 @@ struct Cli {
         value_name = "HOST:PORT"
     )]
     server: Option<String>,
-    /// Longest wait for one answer, retries included
+    /// Timeout for each request, including retries
     #[arg(
         long,
         global = true,
@@ -68,12 +69,14 @@ struct Cli {
 
 const AFTER_HELP: &str = "\
 Examples:
+  meridian shell
   meridian db create metrics
   echo 'cpu,host=a usage=0.5' | meridian write --db metrics
   meridian query cpu --db metrics --start -1h --every 1m --agg mean --group-by host
 
-Exit codes: 0 done, 1 broken, 2 usage, 3 refused, 4 not found or exists, 5 not allowed, 6 retry,
-7 overloaded, 8 outcome not known, 9 part of the input refused, 130 interrupted.";
+Exit codes: 0 done, 1 internal error, 2 usage error, 3 rejected, 4 not found or already exists,
+5 permission denied, 6 try again, 7 overloaded, 8 outcome unknown, 9 partly rejected,
+130 interrupted.";
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
@@ -124,6 +127,9 @@ fn main() -> ExitCode {
         return sql_worker::run();
     }
     meridian_env::abort_on_panic();
+    if import_worker::is_asked_for() {
+        return import_worker::run();
+    }
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match check_client_flags(&matches).and_then(|()| start(cli)) {
@@ -148,7 +154,7 @@ fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
     match flags.find(|flag| matches.value_source(flag) == Some(ValueSource::CommandLine)).map(|id| id.replace('_', "-"))
     {
         Some(flag) => Err(CliError::usage(
-            format!("--{flag} is for commands that ask a cluster: `meridian {command}` does not use it"),
+            format!("--{flag} is only for client commands: `meridian {command}` does not use it"),
             format!("leave it out; `meridian {command} --help` lists the settings"),
         )),
         None => Ok(()),
@@ -180,6 +186,7 @@ fn start(cli: Cli) -> Result<(), CliError> {
     let env = runtime.block_on(async { real::env_with_threads(threads) }).map_err(CliError::Start)?;
     #[cfg(feature = "sql")]
     let env = Env { sql_workers: Some(real::workers(sql_worker::ARGUMENT)), ..env };
+    let env = Env { import_workers: Some(real::printing_workers(import_worker::ARGUMENT)), ..env };
     env.spawn(allocator::trim(env.clone()));
     let outcome = runtime.block_on(run(cli, env, values, log));
     // A thread may still wait for stdin; the end of the process ends it.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures::future::join_all;
 use meridian_engine::Stats;
+use meridian_proto::v1;
 use meridian_raft::MemoryShortage;
 use meridian_types::{Code, Failure, NodeId};
 
@@ -93,8 +94,17 @@ pub(crate) async fn track(node: &Node) -> Infallible {
         node.meta.set_memory_shortage(shortage);
         let series_bytes = all.bytes.saturating_sub(all.row_bytes);
         node.metrics.storage.set_memory(series_bytes, node.pressure.limit_bytes, shortage.is_some());
+        node.load.record(node.env.clock.wall(), || load_sample(node, used_bytes));
         node.env.clock.sleep(POLL_EVERY).await;
     }
+}
+
+fn load_sample(node: &Node, memory_bytes: u64) -> v1::LoadSample {
+    let disk = node.disk.report().map(|v1::DiskSpace { free_bytes, total_bytes, .. }| v1::DiskUsage {
+        used_bytes: total_bytes.saturating_sub(free_bytes),
+        total_bytes,
+    });
+    v1::LoadSample { memory_bytes, memory_limit_bytes: node.pressure.limit_bytes, disk, ..<_>::default() }
 }
 
 /// Tells a client why a node takes no new series.

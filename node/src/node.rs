@@ -81,6 +81,7 @@ pub(crate) struct NodeParts {
     pub(crate) cold: ColdTier,
     pub(crate) job_leases: JobLeases,
     pub(crate) routers: AttendingRouters,
+    pub(crate) load: meridian_client::LoadHistory,
     pub(crate) rule_status: parking_lot::Mutex<RuleStatusBoard>,
     /// Longest time partition of a block.
     pub(crate) partition_max: std::time::Duration,
@@ -162,6 +163,7 @@ impl Node {
             backups,
             job_leases: JobLeases::default(),
             routers: AttendingRouters::default(),
+            load: <_>::default(),
             rule_status: <_>::default(),
             partition_max: storage.settings.partition_max,
             halted: Sender::new(None),

@@ -5,6 +5,7 @@ mod continuous; // creates, drops and reads continuous queries
 mod names; // renames and undrops
 mod policies; // changes of retention policies
 mod query_databases; // the stored databases of a continuous query, pure
+mod tokens; // creates and revokes tokens
 
 use std::sync::Arc;
 

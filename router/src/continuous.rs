@@ -17,6 +17,7 @@ use meridian_proto::v1::JobKind;
 
 use crate::auth::Authorizer;
 use crate::config::LiveConfig;
+use crate::diagnostics::{ContinuousRuns, Diagnostics};
 use crate::jobs::{Job, LeaderClock};
 use crate::metrics::Metrics;
 use crate::process::Process;
@@ -31,12 +32,19 @@ pub(crate) struct ContinuousQueries {
     metrics: Arc<Metrics>,
     auth: Arc<Authorizer>,
     queries: Arc<QueryService>,
+    runs: ContinuousRuns,
 }
 
 impl ContinuousQueries {
-    pub(crate) fn new(process: &Process, auth: Arc<Authorizer>, queries: Arc<QueryService>) -> Arc<Self> {
+    pub(crate) fn new(
+        process: &Process,
+        auth: &Arc<Authorizer>,
+        queries: &Arc<QueryService>,
+        diagnostics: &Diagnostics,
+    ) -> Arc<Self> {
         let Process { env, config, cluster, metrics, .. } = process.clone();
-        Arc::new(Self { env, config, cluster, metrics, auth, queries })
+        let (auth, queries, runs) = (Arc::clone(auth), Arc::clone(queries), Arc::clone(&diagnostics.continuous_runs));
+        Arc::new(Self { env, config, cluster, metrics, auth, queries, runs })
     }
 }
 
@@ -54,5 +62,6 @@ impl Job for ContinuousQueries {
 
     fn note_lease(&self, is_held: bool) {
         self.metrics.continuous.note_lease(is_held);
+        self.runs.lock().clear();
     }
 }

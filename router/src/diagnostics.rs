@@ -1,12 +1,15 @@
 //! Collects the query logs and the reports of all processes, and answers for this router when another one collects.
 //! Routers reach each other through the nodes. Nothing here needs a quorum. Why: docs/internals/design/diagnostics.md.
 
+mod overview; // adds up the load of all processes
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
+use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use meridian_client::{Map, process_report};
 use meridian_env::{Backoff, Context};
@@ -14,9 +17,11 @@ use meridian_metrics::{Page, ProcessFigures};
 use meridian_proto::v1;
 use meridian_proto::v1::router_message::Message;
 use meridian_types::{Access, ClusterVersion, Code, Failure, NodeId};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+pub(crate) use self::overview::LoadOverview;
 use crate::auth::{Authorizer, RequestContext};
 use crate::process::Process;
 use crate::query::{QueryService, keep_first_queries};
@@ -26,8 +31,11 @@ use crate::status::{NODE_TIMEOUT, STATUS_WAIT_MAX};
 const BACKOFF: Backoff = Backoff::from_millis(200, 2_000);
 /// Longest wait for the whole report of a process.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Routers that are asked at a time.
-const ROUTERS_AT_ONCE: usize = 16;
+/// Processes that are asked at a time.
+const PROCESSES_AT_ONCE: usize = 16;
+
+/// The last runs of the continuous queries. Empty unless this router holds their lease.
+pub(crate) type ContinuousRuns = Arc<Mutex<Vec<v1::ContinuousRun>>>;
 
 /// See the module.
 #[derive(Debug)]
@@ -36,6 +44,7 @@ pub(crate) struct Diagnostics {
     auth: Arc<Authorizer>,
     queries: Arc<QueryService>,
     own: v1::ProcessRef,
+    pub(crate) continuous_runs: ContinuousRuns,
 }
 
 impl Diagnostics {
@@ -45,7 +54,8 @@ impl Diagnostics {
         let name = if host.is_empty() { grpc.to_owned() } else { format!("{host}:{port}") };
         queries.log.set_router(&name);
         let own = v1::ProcessRef { name, node: 0, router: process.env.rng.child("diagnostics").u64() | 1 };
-        Self { process: process.clone(), auth: Arc::clone(auth), queries: Arc::clone(queries), own }
+        let (auth, queries, continuous_runs) = (Arc::clone(auth), Arc::clone(queries), Arc::default());
+        Self { process: process.clone(), auth, queries, own, continuous_runs }
     }
 
     /// Returns the page `/metrics`, in a format that the scraper accepts.
@@ -70,14 +80,10 @@ impl Diagnostics {
     ) -> Result<v1::QueryLogReply, Failure> {
         let filter = v1::QueryFilter { viewer: self.viewer(context, &filter.database)?, ..filter };
         let (routers, mut unanswered) = self.routers(context).await;
-        let request = v1::ReportRequest { queries: Some(filter.clone()), queries_only: true };
-        let ask = |router: v1::ProcessRef| {
-            let (context, request) = (self.within(context, NODE_TIMEOUT), request.clone());
-            async move { (router.name.clone(), self.report(&context, router, request).await) }
-        };
-        let mut reports = stream::iter(routers).map(ask).buffer_unordered(ROUTERS_AT_ONCE);
+        let request = v1::ReportRequest { queries: Some(filter.clone()), queries_only: true, load_only: false };
+        let mut reports = self.reports(context, routers, request);
         let mut queries = Vec::new();
-        while let Some((name, report)) = reports.next().await {
+        while let Some((v1::ProcessRef { name, .. }, report)) = reports.next().await {
             match report {
                 Ok(mut report) => queries.append(&mut report.queries),
                 Err(failure) => unanswered.push(format!("the queries of router {name} are missing: {failure}")),
@@ -85,6 +91,40 @@ impl Diagnostics {
             keep_first_queries(&mut queries, &filter);
         }
         Ok(v1::QueryLogReply { queries, unanswered })
+    }
+
+    /// Returns the load of the last hour, from all processes that answer.
+    pub(crate) async fn overview(&self, context: &Context) -> LoadOverview {
+        let request = v1::ReportRequest { load_only: true, ..<_>::default() };
+        let map = self.process.cluster.map();
+        let nodes = map.nodes.keys().map(|id| v1::ProcessRef { name: id.to_string(), node: id.0, router: 0 }).collect();
+        let of_routers =
+            async { self.reports(context, self.routers(context).await.0, request.clone()).collect().await };
+        let (of_nodes, of_routers): (Vec<_>, Vec<_>) =
+            join(self.reports(context, nodes, request.clone()).collect(), of_routers).await;
+        LoadOverview::new(self.process.env.clock.wall(), of_routers, of_nodes)
+    }
+
+    /// Returns the last runs of the continuous queries, if the router that holds their lease answers.
+    pub(crate) async fn last_continuous_runs(&self, context: &Context) -> Vec<v1::ContinuousRun> {
+        let request = v1::ReportRequest { queries_only: true, ..<_>::default() };
+        let reports = self.reports(context, self.routers(context).await.0, request);
+        reports.map(|(_, report)| report.unwrap_or_default().continuous_runs).concat().await
+    }
+
+    /// Asks some processes at a time for their reports.
+    fn reports(
+        &self,
+        context: &Context,
+        processes: Vec<v1::ProcessRef>,
+        request: v1::ReportRequest,
+    ) -> BoxStream<'_, (v1::ProcessRef, Result<v1::ProcessReport, Failure>)> {
+        let context = context.clone();
+        let ask = move |process: v1::ProcessRef| {
+            let (context, request) = (self.within(&context, NODE_TIMEOUT), request.clone());
+            async move { (process.clone(), self.report(&context, process, request).await) }
+        };
+        stream::iter(processes).map(ask).buffer_unordered(PROCESSES_AT_ONCE).boxed()
     }
 
     /// Lists all nodes, whether they answer or not, and all routers that can be reached.
@@ -112,6 +152,7 @@ impl Diagnostics {
             return Err(Failure::new(Code::Unreachable, "it attends no node, and another router got this call"));
         }
         let (node, context) = (NodeId(process.node), self.within(context, REPORT_TIMEOUT));
+        self.process.metrics.node_status_calls.inc_by(request.load_only.into());
         let request = v1::ReadReportRequest { process: Some(process), request: Some(request) };
         self.process
             .cluster
@@ -155,8 +196,12 @@ impl Diagnostics {
 
     fn own_report(&self, request: &v1::ReportRequest) -> v1::ProcessReport {
         let queries = request.queries.as_ref().map(|filter| self.queries.log.find(filter)).unwrap_or_default();
+        if request.load_only {
+            return self.process.metrics.load.history.report();
+        }
         if request.queries_only {
-            return v1::ProcessReport { queries, ..<_>::default() };
+            let continuous_runs = self.continuous_runs.lock().clone();
+            return v1::ProcessReport { queries, continuous_runs, ..<_>::default() };
         }
         let Process { env, config, .. } = &self.process;
         v1::ProcessReport {

@@ -170,10 +170,11 @@ async fn serve(
     let (stop_sender, stopping) = watch::channel(false);
     let process = Process::new(env.clone(), config.clone(), cluster.clone(), stopping);
     let services = Arc::new(Services::new(process, Arc::clone(alerts), &grpc.local_addr()));
-    let continuous = ContinuousQueries::new(&services, Arc::clone(&services.auth), Arc::clone(&services.queries));
+    let continuous = ContinuousQueries::new(&services, &services.auth, &services.queries, &services.diagnostics);
     let http = http::serve(Arc::clone(&services), http).map_err(RunError::Http);
     let grpc = grpc::serve(Arc::clone(&services), grpc).map_err(RunError::Grpc);
     let postgres = postgres::serve(Arc::clone(&services), postgres).map(Ok);
+    let metrics = &services.metrics;
     let serving = async {
         tokio::select! {
             biased;
@@ -183,6 +184,7 @@ async fn serve(
             never = services.config.follow(&services.env, cluster) => match never {},
             never = services.diagnostics.attend_nodes() => match never {},
             never = services.queries.log.append_to_file() => match never {},
+            never = metrics.load.sample_forever(&*env.clock, &metrics.points_written) => match never {},
             never = jobs::run(&services, continuous) => match never {},
             never = jobs::run(&services, Arc::clone(&services.rules)) => match never {},
             never = jobs::run(&services, Arc::clone(&services.tasks)) => match never {},

@@ -9,6 +9,7 @@ use meridian_types::{
     ClusterVersion, Code, DatabaseId, EpochId, Failure, PolicyError, identifier_is_valid, split_policy,
 };
 
+use crate::clip::clip;
 use crate::config::Config;
 
 /// Key of a database in caches. A full restore brings back ids that this cluster may have used for other databases, but
@@ -51,4 +52,17 @@ pub(crate) fn needs_upgrade(what: &str) -> Failure {
 /// Refuses something that the formats before a version cannot express.
 pub(crate) fn needs_version(what: &str, version: ClusterVersion) -> Failure {
     Failure::new(Code::WrongVersion, format!("{what} needs cluster version {version}: run `meridian cluster upgrade`"))
+}
+
+/// Makes the failure for a measurement that a database does not have.
+pub(crate) fn no_measurement(map: &Map, database: &Database, name: &str) -> Failure {
+    let advice = spelling_advice(name, map.measurements(database.id).map(|(known, _)| known.as_str()));
+    let name = clip(name, 512);
+    Failure::new(Code::NoMeasurement, format!("measurement {name:?} does not exist in this database{advice}"))
+}
+
+/// Returns the end of a message about a name that is not among those `known`.
+pub(crate) fn spelling_advice<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+    let hint = meridian_types::did_you_mean(name, known);
+    if hint.is_empty() { ": names are case-sensitive".to_owned() } else { hint }
 }

@@ -1,6 +1,7 @@
 //! Metrics of one router, as `/metrics` shows them. No decision depends on them.
 
 mod continuous; // metrics of the continuous queries
+mod load; // the history that the console shows
 mod rules;
 mod tasks;
 
@@ -17,6 +18,7 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::consistency::RequestConsistency;
 
 pub(crate) use continuous::ContinuousMetrics;
+pub(crate) use load::{LoadMeter, quantile_seconds};
 pub(crate) use rules::RuleMetrics;
 pub(crate) use tasks::TaskMetrics;
 
@@ -47,6 +49,7 @@ pub(crate) struct Metrics {
     pub(crate) continuous: ContinuousMetrics,
     pub(crate) rules: RuleMetrics,
     pub(crate) tasks: TaskMetrics,
+    pub(crate) load: LoadMeter,
     write_seconds: Histogram,
     query_seconds: Histogram,
     staleness_seconds: Histogram,
@@ -88,6 +91,7 @@ impl Default for Metrics {
             continuous: ContinuousMetrics::default(),
             rules: RuleMetrics::default(),
             tasks: TaskMetrics::default(),
+            load: LoadMeter::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
             staleness_seconds: Histogram::new(exponential_buckets(0.125, 2.0, 14)),
@@ -112,8 +116,8 @@ impl Metrics {
         registry.register("points_written", "Field values acknowledged", self.points_written.clone());
         let replaced = "Field values acknowledged that a later row of their request replaced";
         registry.register("points_replaced", replaced, self.points_replaced.clone());
-        registry.register("lines_refused", "Lines and rows refused", self.lines_refused.clone());
-        let refused = "Samples of remote write and data points of OTLP refused for good";
+        registry.register("lines_refused", "Lines and rows rejected", self.lines_refused.clone());
+        let refused = "Samples of remote write and data points of OTLP permanently rejected";
         registry.register("samples_refused", refused, self.samples_refused.clone());
         registry.register("exemplars_dropped", "Exemplars dropped", self.exemplars_dropped.clone());
         let ignored = "Requests with a parameter, key or header that was ignored";
@@ -140,7 +144,7 @@ impl Metrics {
         let too_stale = "Queries that failed because no replica was fresh enough";
         registry.register("reads_too_stale", too_stale, self.reads_too_stale.clone());
         registry.register("panics", "Bugs that failed a request, each with an ERROR in the log", self.panics.clone());
-        registry.register("in_flight", "Requests under way", self.in_flight.clone());
+        registry.register("in_flight", "Requests in progress", self.in_flight.clone());
         registry.register("queries_queued", "Places taken in the queue of queries", self.queries_queued.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
         let offset = "How far this machine's clock is ahead of the cluster's time";
@@ -159,6 +163,7 @@ impl Metrics {
     /// Records the duration of a query.
     pub(crate) fn query_took(&self, span: Duration) {
         self.query_seconds.observe(span.as_secs_f64());
+        self.load.queries.observe(span);
     }
 
     /// Records the outcome of a read, if it has a bound.
@@ -174,6 +179,7 @@ impl Metrics {
     /// Records the duration of a write.
     pub(crate) fn write_took(&self, span: Duration) {
         self.write_seconds.observe(span.as_secs_f64());
+        self.load.writes.observe(span);
     }
 
     /// Returns the page of all metrics, in a format that the scraper accepts.
@@ -201,6 +207,7 @@ impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.metrics.in_flight.dec();
         let outcome = if std::thread::panicking() { "broken" } else { self.outcome };
+        self.metrics.load.note_outcome(outcome);
         self.metrics.requests.get_or_create(&[("endpoint", self.endpoint), ("outcome", outcome)]).inc();
     }
 }

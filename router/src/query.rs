@@ -31,7 +31,7 @@ use meridian_client::{Cluster, Database, Map, Scan};
 use meridian_env::{Class, Env, TraceSpan, deadline, run, trace_span};
 use meridian_language::{MemoryPool, QueryHandle};
 use meridian_query::Plan;
-use meridian_types::{Access, Code, Failure, Kind, TimeRange};
+use meridian_types::{Access, Code, Failure, Kind, TimeRange, did_you_mean, split_policy};
 use tracing::{Instrument, Span};
 
 use crate::auth::{Authorizer, Caller, RequestContext};
@@ -311,7 +311,14 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     fn database(&mut self, map: &Map, name: &str, any_of: &[Access]) -> Result<Arc<Database>, Failure> {
         self.usage.note_database(map, name);
         self.service.auth.authorize(&self.context.caller, any_of, map, name)?;
-        let database = database_in(map, name)?;
+        let database = database_in(map, name).map_err(|failure| {
+            // Only a name that the caller could also list is suggested.
+            let is_listed = |known: &&str| self.service.auth.lists(&self.context.caller, map, known);
+            match did_you_mean(name, map.policies().0.keys().map(String::as_str).filter(is_listed)) {
+                hint if hint.is_empty() || map.policies().0.contains_key(split_policy(name).0) => failure,
+                hint => Failure::new(failure.code, format!("database {name:?} does not exist{hint}")),
+            }
+        })?;
         self.service.slots.admit_query(map, name, &mut self.slots)?;
         Ok(database)
     }

@@ -47,7 +47,7 @@ export async function requestJson(path, options = {}) {
     return await response.json();
   } catch {
     options.signal?.throwIfAborted();
-    throw new RequestError("The router's answer is cut off, or is not JSON.", 0);
+    throw new RequestError("The router's response was cut off, or is not JSON.", 0);
   }
 }
 
@@ -74,6 +74,14 @@ export function messageOf(error) {
 }
 
 /**
+ * @param {unknown} error
+ * @returns {boolean} True if a change may have been made in spite of this error.
+ */
+export function isOutcomeUnknown(error) {
+  return error instanceof RequestError && (error.status === 0 || error.status >= 500);
+}
+
+/**
  * @param {string} path
  * @param {string} token
  * @param {RequestInit & {timeoutMs?: number}} options
@@ -87,7 +95,7 @@ async function send(path, token, { timeoutMs, signal, ...options }) {
     return await fetch(`../${path}`, { ...options, headers, signal: AbortSignal.any(limits), cache: "no-store" });
   } catch {
     signal?.throwIfAborted();
-    throw new RequestError("The router does not answer.", 0);
+    throw new RequestError("The router is not responding.", 0);
   }
 }
 
@@ -100,5 +108,5 @@ async function refusalMessage(response) {
   const body = await response.json().catch(() => null);
   const reason = body?.message ?? body?.error ?? body?.results?.at(-1)?.error;
   if (typeof reason === "string") return reason;
-  return `${response.status >= 502 ? "The router does not answer" : "The request was refused"} (HTTP ${response.status}).`;
+  return `${response.status >= 502 ? "The router is not responding" : "The request was rejected"} (HTTP ${response.status}).`;
 }

@@ -7,7 +7,7 @@ import { formatCount } from "./format.js";
 
 /**
  * @template Row
- * @typedef {{title: string, kind?: "number" | "wrap" | "prose", cell: (row: Row) => Child | Child[]}} TableColumn
+ * @typedef {{title: string, kind?: "number" | "wrap" | "prose" | "actions", cell: (row: Row) => Child | Child[]}} TableColumn
  */
 
 const PAGE_ROWS = 50;
@@ -76,4 +76,15 @@ export function paginate(all, route, parameters) {
     element("a", { href: page < last && `${route}?page=${page + 1}` }, "Next"),
   );
   return { rows, footer: last > 1 && footer };
+}
+
+/**
+ * @param {string} name
+ * @param {string} figure
+ * @param {string} remark
+ * @returns {HTMLElement} A figure for a list of the class `totals`.
+ */
+export function tile(name, figure, remark) {
+  const value = element("dd", {}, element("strong", {}, figure), remark);
+  return element("div", { class: "card" }, element("dt", {}, name), value);
 }

@@ -1,4 +1,4 @@
-// A line chart of time series, with a legend, a cursor and zoom. It knows nothing of queries.
+// A chart of time series, with a legend, a cursor and zoom. It knows nothing of queries.
 
 import { ChartCursor, KEYS_HINT } from "./chart/cursor.js";
 import { ChartLegend, LEGEND_HINT } from "./chart/legend.js";
@@ -8,20 +8,22 @@ import { element } from "./dom.js";
 
 /** @import {Interval} from "./chart/scale.js" */
 /** @import {ChartLine, ChartSeries} from "./chart/series.js" */
+/** @import {ChartStyle} from "./chart/shapes.js" */
 
 const POINTER_HINT = "Drag to zoom · Click a name to show it alone, or its marker to hide it";
 
 export class LineChart {
   #canvas = element("canvas");
   #overlay = element("canvas", { hidden: true });
-  #empty = element("p", { class: "empty", hidden: true }, "No values to draw in this range.");
+  #empty = element("p", { class: "empty", hidden: true }, "No data in this range.");
   #reset = element("button", { type: "button", hidden: true, onclick: () => this.#resetZoom() }, "Reset zoom");
   #legend = new ChartLegend({ onChange: () => this.#paint(), onEmphasis: (line) => this.#emphasize(line) });
   #cursor = new ChartCursor({ onZoom: (range) => this.#zoom(range), onEmphasis: (line) => this.#emphasize(line) });
   #destroyed = new AbortController();
   #onZoom;
-  /** @type {{whole: Interval, range: Interval, utc: boolean}} */
-  #view = { whole: [0, 1], range: [0, 1], utc: true };
+  /** @type {{whole: Interval, range: Interval, utc: boolean, style: ChartStyle}} */
+  #view = { whole: [0, 1], range: [0, 1], utc: true, style: "lines" };
+  #root;
   /** @type {{plot: Plot, width: number, emphasized?: ChartLine} | null} */
   #painted = null;
 
@@ -38,9 +40,11 @@ export class LineChart {
       { class: "chart" },
       element("div", { class: "chart-plot" }, layers),
       this.#legend.element,
+      element("p", { class: "chart-scale" }, "Fewer", element("span"), "More"),
       hints.map(([input, text]) => element("p", { class: "chart-hint", "data-input": input }, text)),
     );
     parent.append(root);
+    this.#root = root;
 
     const { signal } = this.#destroyed;
     const resizes = new ResizeObserver(() => this.#canvas.clientWidth !== this.#painted?.width && this.#paint());
@@ -55,13 +59,16 @@ export class LineChart {
 
   /**
    * Replaces the data. The zoom stays if the range is the same as before, or the one that `onZoom` was given.
-   * @param {{series: ChartSeries[], utc: boolean, range?: Interval}} data The default range is that of the series.
+   * The default range is that of the series. In a heat map, each series is a row, the lowest first.
+   * @param {{series: ChartSeries[], utc: boolean, range?: Interval, style?: ChartStyle}} data
    * @returns {void}
    */
-  draw({ series, utc, range }) {
+  draw({ series, utc, range, style = "lines" }) {
     const whole = timeExtent(series, range);
     const keepsZoom = isSame(whole, this.#view.whole) || isSame(whole, this.#view.range);
-    this.#view = keepsZoom ? { ...this.#view, utc } : { whole, range: whole, utc };
+    this.#view = keepsZoom ? { ...this.#view, utc, style } : { whole, range: whole, utc, style };
+    this.#root.dataset.style = style;
+    if (style === "heatmap") this.#legend.setLines([]);
     this.#legend.setLines(series.map((one, id) => ({ ...one, id })));
     this.#paint();
   }
@@ -73,9 +80,9 @@ export class LineChart {
 
   /** @returns {void} */
   #paint() {
-    const { whole, range, utc } = this.#view;
+    const { whole, range, utc, style } = this.#view;
     const width = this.#canvas.clientWidth;
-    this.#painted = width > 0 ? { plot: new Plot(this.#canvas, this.#legend.visible, range, utc), width } : null;
+    this.#painted = width > 0 ? { plot: new Plot(this.#canvas, this.#legend.visible, range, utc, style), width } : null;
     if (!this.#painted) return;
     this.#empty.hidden = !this.#painted.plot.isEmpty;
     this.#reset.hidden = isSame(range, whole);
@@ -88,7 +95,7 @@ export class LineChart {
    */
   #emphasize(line) {
     const { visible } = this.#legend;
-    const isEmphasized = line && visible.length > 1 && visible.includes(line);
+    const isEmphasized = line && visible.length > 1 && visible.includes(line) && this.#painted?.plot.hasLines;
     this.#overlay.hidden = !isEmphasized;
     if (!isEmphasized || !this.#painted || this.#painted.emphasized === line) return;
     this.#painted.emphasized = line;

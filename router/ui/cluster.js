@@ -1,34 +1,28 @@
 // The Cluster page: the verdict, and then nodes, moves and shards, with problems first.
 
-import { requestJson } from "./api.js";
-import { pageHeading } from "./cards.js";
+import { pageHeading, tile } from "./cards.js";
 import { shardGrid } from "./cluster/grid.js";
+import { HealthBanner } from "./cluster/health.js";
 import { movesCard } from "./cluster/moves.js";
 import { nodesCard } from "./cluster/nodes.js";
 import { largest, leastSeries, sum } from "./cluster/status.js";
 import { element, update } from "./dom.js";
 import { counted, formatCount, formatSize } from "./format.js";
-import { Poll, POLL_TIMEOUT_MS } from "./poll.js";
+import { Poll } from "./poll.js";
 
 /** @typedef {import("./cluster/status.js").ClusterStatus} ClusterStatus */
 
 /** @type {import("./main.js").ConsolePage["mount"]} */
 export function mount(root, parameters, signal) {
   const poll = new Poll();
-  const verdict = element("p", { role: "status", class: "notice verdict" }, "Asking the nodes…");
+  const health = new HealthBanner();
   const details = element("div", { class: "stack" });
   /** @type {ClusterStatus} */
   let status;
   root.className = "stack";
-  root.append(pageHeading("Cluster", poll.age), poll.failure, verdict, details);
+  root.append(pageHeading("Cluster", poll.age), poll.failure, health.root, details);
   poll.run(async () => {
-    try {
-      status = await requestJson("api/status", { signal, timeoutMs: POLL_TIMEOUT_MS });
-    } catch (error) {
-      showVerdict(verdict, "", status ? `unknown; last seen as: ${status.verdict}` : "unknown");
-      throw error;
-    }
-    showVerdict(verdict, toneOf(status), status.verdict);
+    status = await health.refresh(signal);
     update(details, sections(status, parameters));
     return status.age_ms;
   }, signal);
@@ -39,26 +33,6 @@ export function mount(root, parameters, signal) {
 }
 
 /**
- * @param {HTMLElement} verdict
- * @param {import("./dom.js").Tone} tone
- * @param {string} text
- * @returns {void}
- */
-function showVerdict(verdict, tone, text) {
-  verdict.className = `notice verdict ${tone}`;
-  update(verdict, text);
-}
-
-/**
- * @param {ClusterStatus} status
- * @returns {import("./dom.js").Tone}
- */
-function toneOf({ healthy, verdict }) {
-  if (healthy) return "good";
-  return verdict.startsWith("writes and reads work") ? "warning" : "danger";
-}
-
-/**
  * @param {ClusterStatus} status
  * @param {URLSearchParams} parameters
  * @returns {import("./dom.js").Child[]}
@@ -66,7 +40,7 @@ function toneOf({ healthy, verdict }) {
 function sections(status, parameters) {
   const isNodeDown = status.nodes.some((node) => !node.reachable);
   const isMoving = status.moves?.some((move) => !move.ended);
-  const identity = `Cluster ${status.cluster} · map version ${status.map_version} · formats of ${status.writes}`;
+  const identity = `Cluster ${status.cluster} · map version ${status.map_version} · cluster version ${status.writes}`;
   return [
     ...status.resizes.map(resizeNotice),
     totals(status),
@@ -132,10 +106,10 @@ function totals({ nodes, groups }) {
         shards.filter((shard) => shard.has_majority),
         shards,
       ),
-      `${share(reporting, replicas)} replicas answer`,
+      `${share(reporting, replicas)} replicas up`,
     ),
     tile("Series", seriesBound + formatCount(leastSeries(shards)), bound + counted(points, "point")),
-    tile("Largest lag", lags.length > 0 ? formatCount(Math.max(...lags)) : "unknown", "log entries to apply"),
+    tile("Maximum lag", lags.length > 0 ? formatCount(Math.max(...lags)) : "unknown", "log entries to apply"),
   );
 }
 
@@ -146,15 +120,4 @@ function totals({ nodes, groups }) {
  */
 function share(part, whole) {
   return `${formatCount(part.length)} of ${formatCount(whole.length)}`;
-}
-
-/**
- * @param {string} name
- * @param {string} figure
- * @param {string} remark
- * @returns {HTMLElement}
- */
-function tile(name, figure, remark) {
-  const value = element("dd", {}, element("strong", {}, figure), remark);
-  return element("div", { class: "card" }, element("dt", {}, name), value);
 }

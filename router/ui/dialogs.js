@@ -17,14 +17,23 @@ export function confirmAction({ title, text, code, action }) {
  * @param {string} title
  * @param {HTMLButtonElement} submit
  * @param {import("./dom.js").Child[]} content
+ * @param {() => Promise<boolean>} [perform] Runs at each submission. The form stays open unless it returns true.
  * @returns {Promise<boolean>}
  */
-export async function showDialog(title, submit, content) {
+export async function showDialog(title, submit, content, perform) {
   const dialog = element("dialog", { "aria-label": title });
   const close = element("button", { type: "button", autofocus: true, onclick: () => dialog.close() }, "Close");
   const buttons = element("div", { class: "row end" }, close, submit);
   submit.value = "submitted";
   dialog.append(element("form", { method: "dialog", class: "stack" }, element("h2", {}, title), content, buttons));
+  dialog.addEventListener("submit", async (event) => {
+    if (!perform) return;
+    event.preventDefault();
+    if (submit.ariaDisabled) return;
+    submit.ariaDisabled = "true";
+    if (await perform()) dialog.close(submit.value);
+    submit.ariaDisabled = null;
+  });
   document.body.append(dialog);
   dialog.showModal();
   const closed = new AbortController();

@@ -1,28 +1,27 @@
-// The Explore page. It connects the schema tree, the editor and the result, and keeps their state in the URL.
+// The Explore page. It connects the side bar, the editors and the result, and keeps their state in the URL.
 
-import { messageOf, RequestError } from "./api.js";
+import { messageOf } from "./api.js";
 import { confirmAction } from "./dialogs.js";
 import { element } from "./dom.js";
 import { suggest } from "./explore/completion.js";
-import { QueryEditor } from "./explore/editor.js";
-import { fetchResult } from "./explore/fetch_result.js";
+import { EditorList } from "./explore/editor_list.js";
 import { LANGUAGES } from "./explore/languages.js";
-import { formatLink, isSameQuery, parseLink } from "./explore/link.js";
+import { QueryLibrary } from "./explore/library.js";
+import { formatLink, isSameQuery, parseLink, queriesOf, withQueries } from "./explore/link.js";
 import { emptyResult, NUMERIC_TYPES } from "./explore/result.js";
 import { ResultPanel } from "./explore/result_panel.js";
+import { fetchAll, prepareQueries, UNKNOWN_OUTCOME } from "./explore/run.js";
 import { SchemaCache } from "./explore/schema.js";
-import { locateError } from "./explore/syntax.js";
-import { resolveRange, toRfc3339 } from "./explore/time.js";
+import { ALL_TIME, parseDuration, resolveRange } from "./explore/time.js";
 import { QueryToolbar } from "./explore/toolbar.js";
 import { SchemaTree } from "./explore/tree.js";
+import { readStored, store } from "./storage.js";
 
-/** @import { QueryRequest, SchemaColumn } from "./explore/languages.js" */
+/** @import { SchemaColumn } from "./explore/languages.js" */
 /** @import { ExploreState } from "./explore/link.js" */
-/** @import { QueryResult } from "./explore/result.js" */
-
-const UNKNOWN_OUTCOME = "The outcome is unknown: the change may have been made.";
 
 /**
+ * A link without parameters opens the view that this tab had last. That view also gets back the text that has not run.
  * @param {HTMLElement} root
  * @param {URLSearchParams} parameters
  * @param {AbortSignal} signal
@@ -30,7 +29,16 @@ const UNKNOWN_OUTCOME = "The outcome is unknown: the change may have been made."
  */
 export function mount(root, parameters, signal) {
   const page = new ExplorePage(root, signal);
-  page.openLink(parameters);
+  const { link, texts } = readStored(sessionStorage, "draft") ?? {};
+  if (typeof link === "string" && link.startsWith("#/explore?") && (parameters.size === 0 || link === location.hash)) {
+    history.replaceState(null, "", link);
+    page.openLink(
+      new URLSearchParams(link.slice(link.indexOf("?"))),
+      Array.isArray(texts) ? texts.map(String) : undefined,
+    );
+  } else {
+    page.openLink(parameters);
+  }
   page.loadSchema();
   return (changed) => page.openLink(changed);
 }
@@ -39,8 +47,10 @@ class ExplorePage {
   #state = parseLink(new URLSearchParams(), Date.now()).state;
   #toolbar = new QueryToolbar((change) => this.#change(change));
   #panel = new ResultPanel((change) => this.#change(change));
-  #editor = new QueryEditor({
+  #editors = new EditorList({
     onRun: () => this.#submit(),
+    onEdit: () => this.#keepDraft(),
+    onRemove: () => this.#change({}),
     suggest: (q, caret) => suggest({ ...this.#state, q }, caret, this.#schema),
   });
   #runButton = element("button", { class: "primary", onclick: () => this.#submit() }, "Run");
@@ -49,8 +59,10 @@ class ExplorePage {
   #task = { controller: new AbortController(), isChange: false };
   /** @type {{column: SchemaColumn, q: string} | null} The last query that a click in the tree wrote. */
   #generated = null;
+  #refreshTimer = 0;
   #schema;
   #tree;
+  #library;
 
   /**
    * @param {HTMLElement} root
@@ -62,27 +74,45 @@ class ExplorePage {
       onPick: (column) => this.#pick(column, this.#state.lang),
       onRefresh: () => this.#refreshSchema(),
     });
+    this.#library = new QueryLibrary(this.#tree.root);
     signal.addEventListener("abort", () => {
+      clearTimeout(this.#refreshTimer);
       this.#task.controller.abort();
       this.#panel.destroyChart();
     });
     const keys = [element("kbd", {}, "Ctrl-Enter"), " runs ", element("kbd", {}, "Ctrl-Space"), " completes"];
     const hint = element("small", { id: "editor-keys" }, keys);
-    const actions = element("div", { class: "row end" }, hint, this.#cancelButton, this.#runButton);
-    const form = element("div", { class: "card stack query-form" }, this.#toolbar.root, this.#editor.root, actions);
+    const save = element(
+      "button",
+      { onclick: () => this.#library.save({ ...this.#state, ...withQueries(this.#editors.texts) }) },
+      "Save",
+    );
+    const actions = element(
+      "div",
+      { class: "row end" },
+      hint,
+      this.#editors.addButton,
+      save,
+      this.#cancelButton,
+      this.#runButton,
+    );
+    const form = element("div", { class: "card stack query-form" }, this.#toolbar.root, this.#editors.root, actions);
     const title = element("h1", { class: "visually-hidden" }, "Explore");
     root.className = "explore";
-    root.append(title, this.#tree.root, element("div", { class: "stack" }, form, this.#panel.root));
+    root.append(title, this.#library.root, element("div", { class: "stack" }, form, this.#panel.root));
   }
 
-  /** @param {URLSearchParams} parameters */
-  openLink(parameters) {
+  /**
+   * @param {URLSearchParams} parameters
+   * @param {string[]} [drafts]
+   */
+  openLink(parameters, drafts) {
     const { state, problems } = parseLink(parameters, Date.now());
-    const isRestyled = state.view !== this.#state.view || state.tz !== this.#state.tz;
+    const isRestyled = formatLink(state) !== formatLink(this.#state);
     const keepsResult = isRestyled && state.q !== "" && isSameQuery(state, this.#state);
-    this.#show(state);
+    this.#show(state, drafts);
     if (problems.length > 0) return this.#showMessage("", `This link is broken. ${problems.join(" ")}`);
-    if (keepsResult) return;
+    if (keepsResult) return this.#scheduleRefresh();
     this.#startTask(async (signal) => {
       const [db = ""] = state.db ? [state.db] : await this.#schema.databases();
       signal.throwIfAborted();
@@ -107,13 +137,19 @@ class ExplorePage {
 
   /** @param {Partial<ExploreState>} change */
   #change(change) {
-    if (change.view || change.tz) return this.#navigate(change, this.#editor.text);
-    const q = this.#editor.text;
+    const { texts } = this.#editors;
+    if (["view", "style", "tz", "refresh"].some((key) => key in change)) {
+      const keepsResult = isSameQuery({ ...this.#state, ...change }, this.#state);
+      // Explain is about the text that the user sees.
+      this.#navigate(keepsResult ? change : { ...change, ...withQueries(texts) }, texts);
+      return keepsResult ? this.#scheduleRefresh() : this.#run();
+    }
     const { db, lang } = { ...this.#state, ...change };
-    if ((change.db || change.lang) && this.#generated?.q === q && canRead(lang, this.#generated.column)) {
+    const isGenerated = texts.length === 1 && this.#generated?.q === texts[0];
+    if ((change.db || change.lang) && isGenerated && this.#generated && canRead(lang, this.#generated.column)) {
       return this.#pick({ ...this.#generated.column, database: db }, lang);
     }
-    this.#navigate({ ...change, q });
+    this.#navigate({ ...change, ...withQueries(texts) }, texts);
     if (change.lang) this.#showIntroduction();
     else this.#run();
   }
@@ -129,122 +165,127 @@ class ExplorePage {
       const q = LANGUAGES[lang].columnQuery(column, isNumeric ? await this.#schema.groupingTag(column) : undefined);
       signal.throwIfAborted();
       this.#generated = { column, q };
-      this.#navigate({ db: column.database, lang, q, view: isNumeric ? "chart" : "table" });
+      // With several editors, a click fills the last one.
+      const isKept = isNumeric && lang === this.#state.lang && column.database === this.#state.db;
+      const queries = withQueries([...(isKept ? this.#editors.texts.slice(0, -1) : []), q]);
+      this.#navigate({ db: column.database, lang, ...queries, view: isNumeric ? "chart" : "table" });
       this.#run();
     });
   }
 
-  /** Runs the editor's text. This is the only way to a change. */
+  /** Runs the text of the editors. This is the only way to a change. */
   async #submit() {
-    this.#navigate({ q: this.#editor.text });
-    const { query } = this.#prepare();
-    if (!query.change) return this.#run();
+    this.#navigate(withQueries(this.#editors.texts));
+    const { lang, q, q2, db, view } = this.#state;
+    const prepare = () => LANGUAGES[lang].prepare(q, db, resolveRange(this.#state, Date.now()), view);
+    if (q2 || !prepare().change) return this.#run();
+    // The confirmation shows the range that will be used, which for all time depends on the data.
+    const query = await prepareQueries(this.#state, this.#schema).then(
+      ({ queries }) => queries[0],
+      (error) => this.#showMessage("", messageOf(error)),
+    );
+    if (!query?.change) return;
     const { statements, path } = query.change;
     const isConfirmed = await confirmAction({
       title: "Confirm this change",
-      text: `It cannot be undone.${this.#state.db && ` The selected database is "${this.#state.db}".`}`,
+      text: `It cannot be undone.${db && ` The selected database is "${db}".`}`,
       code: statements.join(";\n"),
       action: "Confirm",
     });
     if (!isConfirmed) return;
+    this.#library.remember(this.#state);
     this.#startTask(async (signal) => {
       this.#task.isChange = true;
-      const result = await this.#fetch({ ...query, path }, signal);
+      const result = await fetchAll([{ ...query, path }], signal);
+      for (const [typed, offset] of result.errorsAt) this.#editors.markError(typed, offset);
       this.#finish({ ...result, empty: placeholder("Done.") });
       this.#refreshSchema();
     });
   }
 
-  /** Runs the query of the URL, if it only reads. */
-  #run() {
-    if (!this.#state.q.trim()) return this.#showIntroduction();
-    this.#startTask(async (signal) => {
-      const { query, range } = this.#prepare();
-      if (query.change) throw new Error("This query changes something, so it was not sent. Press Run to confirm it.");
-      const result = await this.#fetch(query, signal);
-      if (query.usesRange) this.#finish({ ...result, range, empty: this.#emptyRangeMessage() });
-      else this.#finish({ ...result, empty: placeholder("No data. The query returned no rows.") });
-    });
-  }
-
-  /** @returns {{query: QueryRequest, range: import("./explore/time.js").TimeRange}} */
-  #prepare() {
-    const { lang, q, db } = this.#state;
-    const range = resolveRange(this.#state, Date.now());
-    return { query: LANGUAGES[lang].prepare(q, db, range), range };
-  }
-
   /**
-   * Fetches a result, and marks the position of its error in the editor.
-   * @param {QueryRequest} query
-   * @param {AbortSignal} signal
-   * @returns {Promise<QueryResult & {elapsedMs: number}>}
+   * Runs the queries of the URL, if they only read.
+   * @param {boolean} isRefresh A refresh leaves the history, the caret and the last result alone while it runs.
    */
-  async #fetch(query, signal) {
-    const startedMs = performance.now();
-    const result = await fetchResult(query, signal).catch((error) => {
-      const isRefused = error instanceof RequestError && error.status >= 400 && error.status < 500;
-      return { series: [], warnings: query.change && !isRefused ? [UNKNOWN_OUTCOME] : [], error: messageOf(error) };
-    });
-    signal.throwIfAborted();
-    const { message, offset } = locateError(result.error, this.#state.q, query.substitution);
-    if (offset !== undefined && this.#editor.text === this.#state.q) this.#editor.markError(offset);
-    return { ...result, error: message, elapsedMs: Math.round(performance.now() - startedMs) };
+  #run(isRefresh = false) {
+    if (!this.#state.q) return this.#showIntroduction();
+    if (!isRefresh) this.#library.remember(this.#state);
+    this.#startTask(async (signal) => {
+      const { queries, range } = await prepareQueries(this.#state, this.#schema);
+      signal.throwIfAborted();
+      if (queries.some(({ change }) => change)) {
+        const remedy = queries.length > 1 ? "Remove the other queries, and press Run" : "Press Run to confirm it";
+        throw new Error(`This query makes a change, so it was not sent. ${remedy}.`);
+      }
+      if (!isRefresh || this.#state.from === ALL_TIME) this.#toolbar.showRange(range);
+      const result = await fetchAll(queries, signal);
+      for (const [typed, offset] of isRefresh ? [] : result.errorsAt) this.#editors.markError(typed, offset);
+      if (queries.every(({ usesRange }) => usesRange))
+        this.#finish({ ...result, range, empty: this.#emptyRangeMessage() });
+      else this.#finish({ ...result, empty: placeholder("No data. The query returned no rows.") });
+      this.#scheduleRefresh();
+    }, isRefresh);
+  }
+
+  /** The wait begins when a result has come, so slow queries never pile up. */
+  #scheduleRefresh() {
+    clearTimeout(this.#refreshTimer);
+    if (!this.#state.refresh || !this.#task.controller.signal.aborted) return;
+    const refresh = () => (document.hidden || this.#panel.isInUse ? this.#scheduleRefresh() : this.#run(true));
+    this.#refreshTimer = window.setTimeout(refresh, parseDuration(this.#state.refresh));
   }
 
   /** @returns {HTMLElement} */
   #emptyRangeMessage() {
-    const column = this.#generated?.q === this.#state.q && { ...this.#generated.column, database: this.#state.db };
-    if (!column || column.type === "tag") return placeholder("No data in this time range.");
-    const button = element("button", { onclick: () => this.#showNewest(column) }, "Go to the newest data");
-    return placeholder("No data in this time range.", button);
-  }
-
-  /** @param {SchemaColumn} field */
-  #showNewest(field) {
-    this.#startTask(async (signal) => {
-      const newestMs = await this.#schema.newestMs(field);
-      signal.throwIfAborted();
-      if (Number.isNaN(newestMs)) return this.#showMessage("This field has no values.");
-      const { startMs, endMs, windowMs } = resolveRange(this.#state, Date.now());
-      const toMs = newestMs + windowMs;
-      this.#change({ from: toRfc3339(toMs - (endMs - startMs)), to: toRfc3339(toMs) });
-    });
+    const button = element("button", { onclick: () => this.#change({ from: ALL_TIME, to: "now" }) }, "Show all time");
+    return placeholder("No data in this time range.", this.#state.from === ALL_TIME ? undefined : button);
   }
 
   /**
    * @param {Partial<ExploreState>} change
-   * @param {string} [draft] Text that stays in the editor, although it has not run.
+   * @param {string[]} [drafts] Texts that stay in the editors, although they have not run.
    */
-  #navigate(change, draft) {
+  #navigate(change, drafts) {
     const state = { ...this.#state, ...change };
     const link = formatLink(state);
     if (link === formatLink(this.#state)) history.replaceState(null, "", link);
     else history.pushState(null, "", link);
-    this.#show(state, draft);
+    this.#show(state, drafts);
   }
 
   /**
    * @param {ExploreState} state
-   * @param {string} text
+   * @param {string[]} texts
    */
-  #show(state, text = state.q) {
+  #show(state, texts = queriesOf(state)) {
     if (state.db !== this.#state.db) this.#tree.reveal(state.db);
     this.#state = state;
     this.#toolbar.show(state);
-    this.#editor.show(text, LANGUAGES[state.lang]);
+    this.#editors.show(texts, LANGUAGES[state.lang]);
     this.#panel.showAs(state);
+    this.#keepDraft();
   }
 
-  /** @param {(signal: AbortSignal) => Promise<void>} work It ends by showing a result, or by starting another task. */
-  #startTask(work) {
+  #keepDraft() {
+    const link = location.hash.startsWith("#/explore?") ? location.hash : formatLink(this.#state);
+    store(sessionStorage, "draft", { link, texts: this.#editors.texts });
+  }
+
+  /**
+   * @param {(signal: AbortSignal) => Promise<void>} work It ends by showing a result, or by starting another task.
+   * @param {boolean} isQuiet
+   */
+  #startTask(work, isQuiet = false) {
+    clearTimeout(this.#refreshTimer);
     this.#task.controller.abort();
     const controller = new AbortController();
     this.#task = { controller, isChange: false };
-    this.#cancelButton.hidden = false;
-    this.#panel.showRunning();
+    this.#cancelButton.hidden = isQuiet;
+    if (!isQuiet) this.#panel.showRunning();
     work(controller.signal).catch((error) => {
-      if (!controller.signal.aborted) this.#showMessage("", messageOf(error));
+      if (controller.signal.aborted) return;
+      this.#showMessage("", messageOf(error));
+      if (isQuiet) this.#scheduleRefresh();
     });
   }
 
@@ -256,7 +297,7 @@ class ExplorePage {
     const { TITLE, WORDS } = LANGUAGES[this.#state.lang];
     const variables = new Intl.ListFormat("en-GB").format(WORDS.variable);
     this.#showMessage(
-      `Choose a field in the schema, or write a query in ${TITLE}.\nThe time range fills ${variables}.`,
+      `Choose a field in the schema, or write a query in ${TITLE}.\n${variables} are replaced by the selected time range and step.`,
     );
   }
 

@@ -1,6 +1,7 @@
 // Writes counts, sizes, times and durations for people.
 
 const COUNT = new Intl.NumberFormat("en");
+const RATE = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const SIZE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /**
@@ -46,4 +47,20 @@ export function formatAge(ms) {
  */
 export function formatSecond(time) {
   return time.slice(0, "2026-01-01T00:00:00".length).replace("T", " ");
+}
+
+/**
+ * @param {number} value
+ * @returns {string} Three digits at most, such as `0.4`, `12.5` or `1.23M`.
+ */
+export function formatRate(value) {
+  return RATE.format(value);
+}
+
+/**
+ * @param {number} ms
+ * @returns {string} Such as `4.2 ms` or `1.5 s`.
+ */
+export function formatLatency(ms) {
+  return ms < 1000 ? `${Number(ms.toPrecision(3))} ms` : `${formatCount(Number((ms / 1000).toPrecision(3)))} s`;
 }

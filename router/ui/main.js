@@ -4,8 +4,12 @@ import * as cluster from "./cluster.js";
 import * as databases from "./databases.js";
 import { element, notice } from "./dom.js";
 import * as explore from "./explore.js";
+import * as upload from "./import.js";
+import * as jobs from "./jobs.js";
+import * as overview from "./overview.js";
 import * as queries from "./queries.js";
 import { currentToken, signOut } from "./session.js";
+import * as tokens from "./tokens.js";
 
 /** @typedef {(parameters: URLSearchParams) => void} ParameterListener */
 
@@ -17,7 +21,7 @@ import { currentToken, signOut } from "./session.js";
  */
 
 /** @type {Map<string, ConsolePage>} */
-const PAGES = new Map(Object.entries({ cluster, explore, databases, queries }));
+const PAGES = new Map(Object.entries({ overview, cluster, explore, import: upload, databases, queries, jobs, tokens }));
 
 /** @type {{name: string, left: AbortController, listener: ParameterListener | void} | null} */
 let mounted = null;
@@ -25,13 +29,14 @@ let mounted = null;
 addEventListener("hashchange", showPage);
 addEventListener("tokenchange", showSignOut);
 document.getElementById("sign-out")?.addEventListener("click", signOut);
+upload.takeDroppedFiles();
 showSignOut();
 showPage();
 
 /** @returns {void} */
 function showPage() {
   const [, path, search] = /^#?\/?([^?]*?)\/?(\?.*)?$/s.exec(location.hash) ?? [];
-  const name = path || "cluster";
+  const name = path || "overview";
   const parameters = new URLSearchParams(search);
   if (mounted?.name === name && mounted.listener) return mounted.listener(parameters);
   mounted?.left.abort();

@@ -25,13 +25,14 @@ export class Poll {
    * Runs until `signal` aborts or access is denied.
    * @param {() => Promise<number | void>} refresh Loads and shows the data. It may return the data's age in ms.
    * @param {AbortSignal} signal
+   * @param {number} everyMs
    * @returns {Promise<void>}
    */
-  async run(refresh, signal) {
+  async run(refresh, signal, everyMs = POLL_EVERY_MS) {
     const ticker = setInterval(() => this.#show(), 1000);
     do {
       if (!document.hidden || this.#dataTimeMs === null) await this.#attempt(refresh);
-      await new Promise((resolve) => setTimeout(resolve, POLL_EVERY_MS));
+      await new Promise((resolve) => setTimeout(resolve, everyMs));
     } while (!signal.aborted && !isDenied(this.#error));
     clearInterval(ticker);
     this.age.textContent = "";
@@ -67,7 +68,7 @@ export class Poll {
  * @param {unknown} error
  * @returns {boolean}
  */
-function isDenied(error) {
+export function isDenied(error) {
   return error instanceof RequestError && [401, 403].includes(error.status);
 }
 
@@ -75,7 +76,7 @@ function isDenied(error) {
  * @param {string} reason
  * @returns {HTMLElement}
  */
-function denial(reason) {
+export function denial(reason) {
   const button = element("button", { type: "button", onclick: changeToken }, "Enter a token");
   const explore = element("a", { href: "#/explore" }, "Explore your data");
   return element("div", { class: "stack" }, notice("danger", reason), element("p", { class: "row" }, button, explore));

@@ -1,11 +1,12 @@
-// The Queries page: lists the queries of this router, and cancels them.
+// The Queries page: lists the running queries of this router and cancels them, and has the query log below.
 
-import { influxql, messageOf, request, RequestError } from "./api.js";
+import { influxql, isOutcomeUnknown, messageOf, request } from "./api.js";
 import { card, pageHeading, table } from "./cards.js";
 import { confirmAction } from "./dialogs.js";
 import { badge, element, notice, update } from "./dom.js";
 import { counted } from "./format.js";
 import { Poll, POLL_TIMEOUT_MS } from "./poll.js";
+import { queryLog } from "./query_log.js";
 import { currentToken } from "./session.js";
 
 /** @typedef {{id: string, text: string, database: string, duration: string, status: string}} RunningQuery */
@@ -20,7 +21,7 @@ export function mount(root, _parameters, signal) {
   const options = { signal, timeoutMs: POLL_TIMEOUT_MS };
   let adminToken = "";
   root.className = "stack";
-  root.append(pageHeading("Queries", poll.age), poll.failure, outcome, list);
+  root.append(pageHeading("Queries", poll.age), poll.failure, outcome, list, queryLog(signal));
   poll.run(async () => {
     const [series] = await influxql(LISTING, options);
     if (adminToken !== currentToken()) {
@@ -52,7 +53,7 @@ function queriesCard(queries, outcome) {
     { title: "Action", cell: (query) => element("button", { onclick: () => cancel(query, outcome) }, "Cancel") },
   ];
   return card(
-    "On this router",
+    "Running on this router",
     counted(queries.length, "query", "queries"),
     table(columns, queries, ({ id }) => id),
   );
@@ -68,9 +69,11 @@ async function cancel({ id, text: code }, outcome) {
   if (!(await confirmAction({ title: `Cancel query ${id}?`, text, code, action: "Cancel query" }))) return;
   try {
     await influxql(`KILL QUERY ${id}`, { isChange: true, timeoutMs: POLL_TIMEOUT_MS });
-    update(outcome, notice("good", `Query ${id} is cancelled.`));
+    update(outcome, notice("good", `Query ${id} was cancelled.`));
   } catch (error) {
-    const isUnknown = error instanceof RequestError && (error.status === 0 || error.status >= 500);
-    update(outcome, notice("danger", messageOf(error), isUnknown && ` It is unknown whether query ${id} still runs.`));
+    update(
+      outcome,
+      notice("danger", messageOf(error), isOutcomeUnknown(error) && ` Query ${id} may still be running.`),
+    );
   }
 }

@@ -2,6 +2,7 @@
 
 import { showDialog } from "./dialogs.js";
 import { element, notice } from "./dom.js";
+import { storageKey } from "./storage.js";
 
 /**
  * The open form, which all refused requests share.
@@ -11,7 +12,7 @@ let pendingSignIn = null;
 
 /** @returns {string} The token, or an empty string. */
 export function currentToken() {
-  return sessionStorage.getItem(storageKey()) ?? "";
+  return sessionStorage.getItem(storageKey("token")) ?? "";
 }
 
 /**
@@ -30,6 +31,7 @@ export function signIn(refusal) {
  */
 export function signOut() {
   storeToken("");
+  sessionStorage.removeItem(storageKey("draft"));
   location.reload();
 }
 
@@ -63,15 +65,7 @@ async function askForToken(refusal) {
  * @returns {void}
  */
 function storeToken(token) {
-  if (token) sessionStorage.setItem(storageKey(), token);
-  else sessionStorage.removeItem(storageKey());
+  if (token) sessionStorage.setItem(storageKey("token"), token);
+  else sessionStorage.removeItem(storageKey("token"));
   dispatchEvent(new Event("tokenchange"));
-}
-
-/**
- * One proxy may serve several clusters under different prefixes. None of them is sent the token of another.
- * @returns {string}
- */
-function storageKey() {
-  return `meridian-token ${new URL("..", location.href).pathname}`;
 }

@@ -39,6 +39,7 @@ JSON_BODIES = {
     "post_task": {"flux": TASK},
     "patch_task": {"description": "changed"},
     "post_create_database_v3": {"db": "made"},
+    "post_create_token": {"name": "made", "secret": "a-secret-that-no-test-sends", "read": ["demo"], "expires": "1d"},
     **{f"post_query_{language}": {"params": {"a": 1}} for language in ["sql", "influxql"]},
 }
 
@@ -88,6 +89,7 @@ class OpenApi(unittest.TestCase):
         """Returns a value for each parameter of the path or the query."""
         values = self.values | ({"after": "start"} if operation["path"] == "/api/changes" else {})
         values |= {"db": "doomed"} if operation["operationId"] == "delete_drop_database_v3" else {}
+        values |= {"name": "made"} if operation["path"] == "/api/tokens" else {}
         return {
             one["name"]: values.get(one["name"], one.get("example", one["schema"].get("default", 1)))
             for one in operation["parameters"]
@@ -119,6 +121,10 @@ class OpenApi(unittest.TestCase):
         media_type = media_type or next((one for one in bodies(operation) if one != FORM), None)
         authorization = f"Bearer {self.cluster.secrets[token]}" if token else None
         parts = self.new_task(token) if operation["path"].startswith("/api/v2/tasks/") else {}
+        if operation["path"] == "/api/tokens":
+            self.cluster.request("root", "DELETE", "/api/tokens?name=made")
+        if name == "delete_revoke_token":
+            self.cluster.request("root", "POST", "/api/tokens", json.dumps(JSON_BODIES["post_create_token"]))
         response = self.session.request(
             operation["method"],
             f"https://{self.cluster.routers['r1'][0]}"

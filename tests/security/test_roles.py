@@ -94,6 +94,7 @@ class Roles(unittest.TestCase):
     def test_each_route(self):
         for database in ["doomed", "doomed_v3"]:
             self.cluster.cli("db", "create", database)
+        self.cluster.create_token("doomed", "--monitor")
         ids = self.buckets("root")
         for process, method, path in surface_routes():
             # Tasks go by their owners: see test_tasks.py. Flight is gRPC: see sql/test_security.py.

@@ -54,10 +54,10 @@ pub(crate) struct Args {
     /// Where all data goes
     #[arg(long, default_value = "./meridian-data", value_name = "DIR")]
     data: PathBuf,
-    /// Where the router listens for HTTP
+    /// Listen address for HTTP
     #[arg(long, default_value = "127.0.0.1:8086", value_name = "HOST:PORT")]
     http: String,
-    /// Where the router listens for gRPC
+    /// Listen address for gRPC
     #[arg(long, default_value = "127.0.0.1:7171", value_name = "HOST:PORT")]
     grpc: String,
     #[command(flatten)]
@@ -74,7 +74,7 @@ pub(crate) struct Args {
     /// Turn authentication on, with the secret in this file as the token `admin`
     #[arg(long, env = "MERIDIAN_ADMIN_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
     admin_token_file: Option<String>,
-    /// File to which the audit log is appended, in place of stderr
+    /// File to which the audit log is appended [default: audit.log in the data directory]
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
     /// Allow addresses that other machines can reach, although there is no TLS
@@ -92,10 +92,10 @@ impl Args {
 // Settings that are fixed when the cluster is formed. A doc comment would replace the help of the command.
 #[derive(Debug, clap::Args)]
 struct ClusterLayout {
-    /// One storage node for each region named [default: a,b,c]
+    /// Regions; one storage node is started in each [default: a,b,c]
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     regions: Option<Vec<String>>,
-    /// Shards that the cluster is formed with [default: 8]
+    /// Initial number of shards [default: 8]
     #[arg(long, value_name = "N")]
     shards: Option<u32>,
 }
@@ -103,10 +103,10 @@ struct ClusterLayout {
 // Settings that are passed on to the router. A doc comment would replace the help of the command.
 #[derive(Debug, clap::Args)]
 struct RouterSettings {
-    /// Where the router listens for PostgreSQL's protocol [default: 127.0.0.1:7432, or else a free port]
+    /// Listen address for the PostgreSQL protocol [default: 127.0.0.1:7432, or else a free port]
     #[arg(long, value_name = "HOST:PORT")]
     postgres: Option<String>,
-    /// Longest time of a query, without the waits for a client that is reading
+    /// Query timeout, not counting time spent waiting for the client to read
     #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::serve::settings::span)]
     query_timeout: Duration,
     /// Database of Prometheus and OpenTelemetry requests that name none
@@ -128,11 +128,11 @@ struct RouterSettings {
 // The part of the machine that the cluster may use. A doc comment would replace the help of the command.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MachineShare {
-    /// Cores for which all thread pools are sized; auto is those of the machine or container
+    /// Number of cores to size thread pools for; auto uses all of the machine or container
     #[arg(long, env = "MERIDIAN_THREADS", hide_env_values = true, value_name = "N")]
     #[arg(default_value = sizing::AUTO, value_parser = sizing::threads)]
     pub(crate) threads: usize,
-    /// Memory of the nodes and the router together; auto is that of the machine or container
+    /// Memory limit of the nodes and the router together; auto uses that of the machine or container
     #[arg(long, env = "MERIDIAN_MEMORY_LIMIT_BYTES", hide_env_values = true, value_name = "SIZE")]
     #[arg(default_value = sizing::AUTO, value_parser = sizing::memory_limit)]
     memory_limit_bytes: u64,
@@ -193,13 +193,14 @@ pub(crate) async fn run(
     }
     let admin_token = credentials::admin_token(&env, &args.admin_token_file).await?;
     let changes = StartupChanges { admin_token, setup, port_claim };
-    let env = security::with_audit_log(env, args.audit_log.clone())?;
     meridian_env::real::make_files_private_unless_shared(&args.data);
     let (_lock, record) = record::open(&env, &args.data, args.layout.regions.clone(), args.layout.shards).await?;
+    // On stderr, its JSON would bury the banner.
+    let audit_log = args.audit_log.clone().unwrap_or_else(|| args.data.join("audit.log"));
+    let env = security::with_audit_log(env, Some(audit_log.clone()))?;
     if args.processes {
         let of_nodes = args.cold.arguments().into_iter().chain(args.router.telemetry.node_arguments()).collect();
-        let children =
-            Children::new(&env, log, args.audit_log.as_deref(), (of_nodes, args.router.telemetry.router_arguments()))?;
+        let children = Children::new(&env, log, &audit_log, (of_nodes, args.router.telemetry.router_arguments()))?;
         live(&env, (&args, changes), record, children).await
     } else {
         let (env, spans) = args.router.telemetry.settings().apply(env, running_log, "meridian").await?;
@@ -434,31 +435,31 @@ fn welcome(args: &Args, record: &Record) -> Result<(), CliError> {
     let server = if grpc == "127.0.0.1:7171" { String::new() } else { format!(" --server {grpc}") };
     // The program as it was typed to start this process, so that the example works in the same place.
     let meridian = std::env::args().next().unwrap_or_else(|| "meridian".into());
-    let demo = if args.demo { "demo    100 devices write `sensors` in the database `demo` every second\n" } else { "" };
+    let demo = if args.demo { "  Demo     100 devices write to `sensors` in the database `demo`\n" } else { "" };
     let sql = args.router.postgres.as_ref().map(|address| {
         let (host, port) = address.rsplit_once(':').unwrap_or_default();
-        format!("sql     PostgreSQL at {address}    (psql -h {host} -p {port} demo)\n")
+        format!("  SQL      PostgreSQL at {address} (psql -h {host} -p {port} demo)\n")
     });
     let text = format!(
-        "Meridian {version} takes writes.\n\n\
-         console http://{http}/ui/\n\
-         http    http://{http}    (InfluxDB line protocol: /api/v2/write, /write; /health, /ready, /metrics)\n\
-         grpc    {grpc}           (meridian.v1.Data and Admin)\n\
+        "Meridian {version} is ready.\n\n\
+         \x20 Console  http://{http}/ui/\n\
+         \x20 HTTP     http://{http}\n\
+         \x20 gRPC     {grpc}\n\
          {sql}\
-         data    {data}\n\
-         nodes   {nodes} in regions {regions}, {shards} shards, {copies} copies of each, fsync on\n\
+         \x20 Data     {data}\n\
+         \x20 Cluster  {nodes} in regions {regions}; {shards} with {replicas} each\n\
          {demo}\n\
-         Write a point and read it back:\n\n\
+         Write a point, and query it:\n\n\
          \x20 curl -i 'http://{http}/api/v2/write?bucket=demo' --data-binary 'weather,city=oslo temperature=3.5'\n\
          \x20 {meridian} query weather --db demo{server}\n\n\
-         Ctrl-C stops it; the data stays.\n",
+         Press Ctrl-C to stop. The data is kept.\n",
         version = env!("CARGO_PKG_VERSION"),
         sql = sql.unwrap_or_default(),
         data = args.data.display(),
-        nodes = record.nodes.len(),
-        regions = regions.join(","),
-        shards = record.shards,
-        copies = record.nodes.len().min(3),
+        nodes = output::counted(record.nodes.len() as u64, "node"),
+        regions = regions.join(", "),
+        shards = output::counted(record.shards.into(), "shard"),
+        replicas = output::counted(record.nodes.len().min(3) as u64, "replica"),
     );
     output::print(text)
 }

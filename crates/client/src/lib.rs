@@ -13,6 +13,8 @@ mod credentials;
 mod failover;
 #[doc(hidden)]
 pub mod health;
+mod import_job;
+mod load_history;
 mod placement_file;
 #[doc(hidden)]
 pub mod report;
@@ -38,6 +40,10 @@ pub use cluster::{Cluster, ReadScope, SessionFloor};
 pub use conflicts::{Conflicts, Extent, Fields, Times, hash_series, row_points};
 pub use credentials::{BearerToken, TlsSettings, with_tls};
 pub use failover::{connect, connect_any};
+#[doc(hidden)]
+pub use import_job::ImportJob;
+#[doc(hidden)]
+pub use load_history::LoadHistory;
 pub use placement_file::{PlacementFileError, read_placement};
 pub use session::{Pending, Session, Sessions};
 #[doc(hidden)]

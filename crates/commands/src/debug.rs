@@ -79,7 +79,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     bundle.add_cluster(server).await?;
     let read = async |process: v1::ProcessRef| {
         let queries = Some(v1::QueryFilter { limit: QUERIES_MAX, ..<_>::default() });
-        let request = Some(v1::ReportRequest { queries, queries_only: false });
+        let request = Some(v1::ReportRequest { queries, ..<_>::default() });
         let report = server
             .ask(client.clone().read_report(v1::ReadReportRequest { process: Some(process.clone()), request }))
             .await;
@@ -136,7 +136,7 @@ impl Bundle {
     }
 
     fn add_process(&mut self, process: &v1::ProcessRef, report: v1::ProcessReport) -> io::Result<()> {
-        let v1::ProcessReport { version, settings, overrides, metrics, log, queries } = report;
+        let v1::ProcessReport { version, settings, overrides, metrics, log, queries, .. } = report;
         let name = self.redactor.text(&process.name);
         let folder = match process.router {
             0 => format!("nodes/n{}", process.node),

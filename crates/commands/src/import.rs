@@ -20,6 +20,7 @@ mod spool; // temporary files
 mod state; // the file from which a copy resumes
 mod survey; // first pass over InfluxDB's export files
 mod table; // the rows of one table
+mod uploaded; // a file that was uploaded to a router
 
 use std::path::PathBuf;
 
@@ -32,6 +33,8 @@ use self::flags::{ColumnArgs, ImportFormat, TextArgs, TimeArgs};
 use self::overwrites::OverwriteReport;
 use self::plan::ImportPlan;
 use self::reader::ImportReader;
+use self::uploaded::ProgressEvents;
+pub use self::uploaded::import_uploaded;
 use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::output;
@@ -112,6 +115,9 @@ pub struct ImportArgs {
     prometheus: prometheus::PrometheusArgs,
     #[command(flatten, next_help_heading = "Either server")]
     copy: CopyArgs,
+    /// True in the worker of a router, which prints events in place of text.
+    #[arg(skip)]
+    is_upload: bool,
 }
 
 /// Options of a copy from any server.
@@ -165,21 +171,22 @@ pub(crate) async fn run(args: ImportArgs, server: &Server) -> Result<(), CliErro
     let meter = reader.meter();
     let findings = reader.findings();
     let batches = write::read_ahead(&server.env, reader, args.batch_lines as usize);
-    let (ledger, stop) = uploader.run(database, batches, &mut Progress::new(meter, began)).await;
+    let (ledger, stop) = match args.is_upload {
+        true => uploader.run(database, batches, &mut ProgressEvents { meter, next: began }).await,
+        false => uploader.run(database, batches, &mut Progress::new(meter, began)).await,
+    };
 
     let mut summary = Summary::new(&ledger, stop.as_ref(), (clock.now() - began).as_secs_f64(), &names);
     let findings = findings.lock();
     summary.count_tables(findings.empty, (stop.is_none() && ledger.rejected == 0).then_some(replaced));
     findings.notes.iter().for_each(|note| output::say(&format!("note: {note}")));
-    output::print(match args.json {
-        true => {
-            let findings = has_tables.then_some(&*findings);
-            output::json_line(&ImportSummary { summary: &summary, findings, overwrites: overwrites.as_ref() })
-        }
+    if args.json {
+        let findings = has_tables.then_some(&*findings);
+        args.print_json("summary", &ImportSummary { summary: &summary, findings, overwrites: overwrites.as_ref() })?;
+    } else if !(has_tables && ledger.lines == 0 && stop.is_some()) {
         // A table that is refused as a whole needs only its error.
-        false if has_tables && ledger.lines == 0 && stop.is_some() => String::new(),
-        false => summary.text(&findings.text("rejected")),
-    })?;
+        output::print(summary.text(&findings.text("rejected")))?;
+    }
     output::say(&overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
     findings.outcome(write::outcome(&ledger, stop, database), "rejected")
 }
@@ -200,4 +207,11 @@ async fn prepare(args: &ImportArgs, server: &Server) -> Result<ImportPlan, CliEr
     output::say(&plan.routing.describe());
     policies::create_missing(server, &plan.routing.policies).await?;
     Ok(plan)
+}
+
+impl ImportArgs {
+    /// Prints the object of `--json`. For an upload, it is an event of this kind.
+    fn print_json(&self, kind: &str, report: &impl Serialize) -> Result<(), CliError> {
+        if self.is_upload { uploaded::print_event(kind, report) } else { output::print(output::json_line(report)) }
+    }
 }

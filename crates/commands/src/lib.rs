@@ -28,6 +28,7 @@ mod query_log;
 mod rules;
 mod schema;
 mod shard;
+mod shell;
 mod smoke;
 mod task;
 mod token;
@@ -40,6 +41,7 @@ use meridian_types::{Duration, name_is_valid, parse_duration};
 
 pub use crate::cluster::is_final;
 use crate::failure::CliError;
+pub use crate::import::import_uploaded;
 use crate::server::{Server, ServerRole};
 
 /// Heading of the options that every command has.
@@ -49,28 +51,29 @@ pub const GLOBAL: &str = "Global options";
 #[derive(Debug, clap::Subcommand)]
 #[expect(missing_docs, reason = "a comment on a variant would replace the help text of its arguments")]
 pub enum ClientCommand {
-    /// Store line protocol from a file or stdin
+    /// Write line protocol from a file or stdin
     Write(write::WriteArgs),
     /// Load line protocol, CSV, JSON, Parquet or workbooks, or copy a running InfluxDB or Prometheus
     Import(Box<import::ImportArgs>),
     Export(export::Args),
-    /// Run a query, given by flags or in InfluxQL, Flux or PromQL
+    /// Run a query, given by flags or in SQL, InfluxQL, Flux or PromQL
     Query(Box<query::Args>),
+    Shell(shell::Args),
     QueryLog(query_log::Args),
     Schema(schema::Args),
     Changes(changes::Args),
     Connect(connect::Args),
-    /// Delete rows of one measurement in a range of time
+    /// Delete rows of one measurement in a time range
     Delete(delete::Args),
-    /// Initialize a cluster; see nodes, shards and leaders
+    /// Initialize a cluster, show its status, and manage its nodes
     Cluster(cluster::Args),
-    /// List shards, and choose who leads them
+    /// List shards, and transfer their leadership
     Shard(shard::Args),
     /// Create, list, rename and drop databases
     Db(db::Args),
     Rules(rules::Args),
     Task(task::Args),
-    /// Say where replicas go, and who leads
+    /// Control where replicas and leaders are placed
     Placement(placement::Args),
     Backup(backup::Args),
     Cold(cold::Args),
@@ -109,6 +112,7 @@ impl ClientCommand {
             Self::Import(args) => Box::pin(import::run(*args, server)),
             Self::Export(args) => Box::pin(export::run(args, server)),
             Self::Query(args) => Box::pin(until_interrupt(query::run(*args, server))),
+            Self::Shell(args) => Box::pin(shell::run(args, server)),
             Self::Schema(args) => Box::pin(until_interrupt(schema::run(args, server))),
             Self::Connect(_) => unreachable!("the caller has run the other binary"),
             Self::Changes(args) => Box::pin(until_interrupt(changes::run(args, server))),
@@ -144,7 +148,7 @@ pub async fn until_interrupt<T>(command: impl Future<Output = Result<T, CliError
 pub fn positive_duration(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(span) if span.nanos() > 0 => Ok(span),
-        Ok(_) => Err("must be above zero".into()),
+        Ok(_) => Err("must be greater than zero".into()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -155,6 +159,6 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
         Some((name, value)) if name_is_valid(name) && name != NAME_TAG && !value.is_empty() => {
             Ok((name.to_owned(), value.to_owned()))
         }
-        _ => Err("write NAME=VALUE, such as cluster=eu"),
+        _ => Err("expected NAME=VALUE, such as cluster=eu"),
     }
 }

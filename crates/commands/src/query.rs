@@ -18,13 +18,15 @@ use tonic::Streaming;
 
 use crate::failure::CliError;
 use crate::query::conditions::{Condition, conditions as read_conditions};
-use crate::query::rows::{Format, Layout, Printer};
+use crate::query::rows::{Layout, Printer};
 use crate::query::steps::Steps;
 use crate::query::unfulfilled::unfulfilled;
 use crate::server::{Server, about_database};
 use crate::terminal::output::{self, counted};
 
 pub(crate) use conditions::{All, matchers, written};
+pub(crate) use rows::Format;
+pub(crate) use text::{answer_as_csv, print_answer, tables};
 
 const USAGE: &str = "\
 meridian query [OPTIONS] --db <DB> <MEASUREMENT>
@@ -241,13 +243,34 @@ Examples:
 
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
+    let flags = args.measurement.as_deref().and_then(language_flags);
+    run_query(args, server).await.map_err(|error| match (error, flags) {
+        (CliError::Failed { failure, .. }, Some(flags)) if failure.code == Code::NoMeasurement => {
+            let failure = Failure::new(failure.code, "expected the name of a measurement, but this looks like a query");
+            CliError::with_help(failure, format!("put {flags} before the query"))
+        }
+        (error, _) => error,
+    })
+}
+
+/// Returns the flags for a query that is given in place of a measurement.
+fn language_flags(measurement: &str) -> Option<&'static str> {
+    let verb = measurement.split_whitespace().next()?.to_ascii_lowercase();
+    match &*verb {
+        "select" | "show" | "with" | "explain" if measurement.contains(' ') => Some("--sql or --influxql"),
+        _ if measurement.contains("|>") => Some("--flux"),
+        _ => measurement.contains(['(', '{']).then_some("--promql"),
+    }
+}
+
+async fn run_query(args: Args, server: &Server) -> Result<(), CliError> {
     args.check_combinations()?;
     let format = args.format;
     let db = args.db.clone().unwrap_or_default();
     let zone = args.windows.time_zone.as_deref().map_or(Ok(OutputZone::UTC), str::parse);
     let zone = zone.map_err(|message| Failure::new(Code::BadQuery, message))?;
     if let Some(request) = args.ask_request(server.env.clock.wall())? {
-        return text::run(server, request, format, &zone).await;
+        return print_answer(server, request, format, &zone).await;
     }
     let select = args.select(server.env.clock.wall())?;
     let layout = Layout::of(&select).in_zone(zone);

@@ -35,6 +35,8 @@ use crate::failure::CliError;
 /// Longest wait for a first connection. It is short, because a person waits.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
+/// Longest wait of a worker process for one answer of its router.
+const PARENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Preface of HTTP/2, and empty settings.
 const HTTP2_GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
@@ -55,6 +57,8 @@ pub struct Server {
     timeout: Duration,
     /// The first address that has accepted a connection.
     reached: OnceLock<String>,
+    /// In a worker process, the only way to its router.
+    parent: Option<Channel>,
 }
 
 impl Server {
@@ -66,7 +70,15 @@ impl Server {
             token,
             timeout: Duration::from_nanos(timeout.nanos().unsigned_abs()),
             reached: OnceLock::new(),
+            parent: None,
         }
+    }
+
+    /// Makes the client of a worker process, whose network has one connection: that to its router.
+    pub(crate) fn of_parent(env: Env, token: BearerToken) -> Self {
+        let address = "router:7171".to_owned();
+        let parent = Some(connect_any(&env, [&address]));
+        Self { env, address, token, timeout: PARENT_TIMEOUT, reached: OnceLock::new(), parent }
     }
 
     /// Returns a client of the router's `Data` service, after a check that the router can be reached.
@@ -134,6 +146,9 @@ impl Server {
     /// connection, after which the request may or may not have been executed. An address where nothing listens is the
     /// commonest mistake, and this check makes it a certain failure.
     async fn connect(&self) -> Result<Channel, CliError> {
+        if let Some(parent) = &self.parent {
+            return Ok(parent.clone());
+        }
         let addresses = self.check_address()?;
         let at = self.env.clock.now() + CONNECT_MAX.min(self.timeout);
         let mut probes: FuturesUnordered<_> = addresses

@@ -78,6 +78,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// Makes the names in a directory durable. An error is final, as one of [`File::sync_data`] is.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
+    /// Returns a new temporary file without a name, if this disk keeps those in a place of its own.
+    fn scratch_file(&self) -> Option<Box<dyn File>> {
+        None
+    }
+
     /// Locks the lock file at `path` until the returned value is dropped, and creates the file if it is missing. Fails
     /// with `WouldBlock` if another process, or another value in this one, holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;

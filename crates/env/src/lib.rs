@@ -63,7 +63,7 @@ pub use telemetry::{LogLine, ProcessLog, SPAN_TARGET, Telemetry, TraceSpan};
 pub use tls::{Handshake, PeerCertificate, Plaintext, Tls, TlsEndpoint, TlsError, TlsPurpose};
 pub use usage::Usage;
 pub use work::{Class, Work, run};
-pub use workers::{Worker, WorkerProcess, Workers};
+pub use workers::{SingleConnection, Worker, WorkerProcess, Workers};
 
 /// Access to everything outside the process. Wide because each part of that is a field.
 #[derive(Clone, Debug)]
@@ -82,6 +82,8 @@ pub struct Env {
     pub work: Arc<dyn Work>,
     /// Processes that run SQL. `None` if the program was built without SQL.
     pub sql_workers: Option<Arc<dyn Workers>>,
+    /// Starts the processes that import uploaded files. Without it, routers refuse uploads.
+    pub import_workers: Option<Arc<dyn Workers>>,
     /// Small durable key-value stores.
     pub kv_stores: Arc<dyn KvStores>,
     /// Returns the resources that this process uses, or `None` where the system does not report them.

@@ -330,7 +330,11 @@ impl<'g> Machine<'g> {
 
 /// Returns the error for a name that means nothing.
 pub(crate) fn unknown(name: &str) -> Fault {
-    Fault::new(format!("{name:?} is not defined: functions are listed in docs/reference/flux.md"))
+    let meant = if name == "avg" { Some("mean") } else { meridian_types::closest_name(name, library::global_names()) };
+    Fault::new(match meant {
+        Some(meant) => format!("{name:?} is not defined; did you mean {meant:?}?"),
+        None => format!("{name:?} is not defined: functions are listed in docs/reference/flux.md"),
+    })
 }
 
 /// Returns the error for a name that a package does not have.

@@ -132,6 +132,12 @@ pub(crate) fn member(package: &str, name: &str) -> Option<Value> {
     constant.map(Value::Scalar).or_else(|| builtin(package, name).map(Value::Builtin))
 }
 
+/// Returns the names of the functions that need no import.
+pub(crate) fn global_names() -> impl Iterator<Item = &'static str> {
+    let lists = PACKAGES.iter().filter(|(path, _)| path.is_empty()).flat_map(|(_, lists)| lists.iter().copied());
+    lists.flatten().map(|builtin| builtin.name)
+}
+
 fn builtin(package: &str, name: &str) -> Option<&'static Builtin> {
     let (_, lists) = PACKAGES.iter().find(|(path, _)| *path == package)?;
     lists.iter().copied().flatten().find(|builtin| builtin.name == name)

@@ -396,6 +396,21 @@ fn check_count(name: &str, arguments: &[Expression], expected: std::ops::RangeIn
     Err(Fault::new(format!("invalid number of arguments for {name}, expected {wanted}, got {found}")))
 }
 
+fn undefined_function(name: &str) -> Fault {
+    const KNOWN: &str = "abs acos asin atan atan2 bottom ceil cos count cumulative_sum derivative difference distinct \
+        elapsed exp first floor holt_winters holt_winters_with_fit integral last ln log log10 log2 max mean median min \
+        mode moving_average non_negative_derivative non_negative_difference percentile pow round sample sin spread \
+        sqrt stddev sum tan top";
+    let meant = match name {
+        "avg" | "average" => Some("mean"),
+        "rate" => Some("non_negative_derivative"),
+        "quantile" => Some("percentile"),
+        _ => meridian_types::closest_name(name, KNOWN.split(' ')),
+    };
+    let hint = meant.map(|meant| format!("; did you mean {meant}()?")).unwrap_or_default();
+    Fault::new(format!("undefined function {name}(){hint}"))
+}
+
 /// Returns the function over rows of this name.
 fn function(name: &str, arguments: &[Expression]) -> Result<Function> {
     let number = || match arguments.last() {
@@ -441,7 +456,7 @@ fn function(name: &str, arguments: &[Expression]) -> Result<Function> {
             Some(Expression::Literal(Scalar::Int(count @ 1..))) => (Function::Sample(*count as usize), 2..=2),
             _ => return Err(Fault::new("sample takes a count of at least 1: sample(field, 3)")),
         },
-        _ => return Err(Fault::new(format!("undefined function {name}()"))),
+        _ => return Err(undefined_function(name)),
     };
     check_count(name, arguments, count)?;
     Ok(function)

@@ -120,6 +120,13 @@ impl Function {
     }
 }
 
+/// The functions and aggregations that are suggested for a misspelt one.
+const SUGGESTED: &str = "abs absent absent_over_time avg avg_over_time bottomk ceil changes clamp clamp_max clamp_min \
+    count count_over_time count_values day_of_month day_of_week delta deriv floor histogram_avg histogram_count \
+    histogram_fraction histogram_quantile histogram_sum idelta increase irate label_join label_replace last_over_time \
+    max max_over_time min min_over_time predict_linear present_over_time quantile quantile_over_time rate resets round \
+    scalar sort sort_desc sqrt stddev stddev_over_time sum sum_over_time time timestamp topk vector";
+
 /// Says why there is no function of this name.
 pub(super) fn unknown(name: &str) -> String {
     match name {
@@ -141,7 +148,11 @@ pub(super) fn unknown(name: &str) -> String {
         | "ts_of_min_over_time"
         | "ts_of_max_over_time" => experimental(&format!("{name}()")),
         "holt_winters" => "holt_winters() is called double_exponential_smoothing() since Prometheus 3".into(),
-        _ => format!("unknown function {name:.100}(): the functions are listed in docs/reference/promql.md"),
+        "mean" | "average" => format!("unknown function {name}(); did you mean avg()?"),
+        _ => match meridian_types::closest_name(name, SUGGESTED.split(' ')) {
+            Some(meant) => format!("unknown function {name}(); did you mean {meant}()?"),
+            None => format!("unknown function {name:.100}(): the functions are listed in docs/reference/promql.md"),
+        },
     }
 }
 

@@ -117,6 +117,9 @@ pub(crate) fn hint<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Stri
     match known.iter().find(is_meant) {
         Some(meant) => format!(": write \"{}\", with the quotes", meant.replace('"', "\"\"")),
         None if known.is_empty() => String::new(),
+        None if let Some(meant) = meridian_types::closest_name(name, known.iter().copied()) => {
+            format!("; did you mean {meant:?}?")
+        }
         None => {
             let more = if known.len() > LISTED_MAX { ", and more" } else { "" };
             format!(": there are {}{more}", known[..known.len().min(LISTED_MAX)].join(", "))

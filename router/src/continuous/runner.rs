@@ -73,15 +73,16 @@ pub(super) async fn run(service: &Arc<ContinuousQueries>, clock: &Arc<LeaderCloc
     let mut next_tick = service.env.clock.now();
     while !service.cluster.map().continuous_queries().is_empty() {
         tokio::select! {
-            biased;
-            () = service.env.clock.sleep_until(next_tick) => {
-                runner.follow_map().await;
-                runner.start_polls();
-                runner.start_save();
-                next_tick = service.env.clock.now() + TICK;
-            }
-            Some(outcome) = runner.jobs.next() => runner.take(outcome),
-        }
+                    biased;
+                    () = service.env.clock.sleep_until(next_tick) => {
+                        runner.follow_map().await;
+                        runner.start_polls();
+                        runner.start_save();
+        runner.publish_runs();
+                        next_tick = service.env.clock.now() + TICK;
+                    }
+                    Some(outcome) = runner.jobs.next() => runner.take(outcome),
+                }
         runner.start_pieces();
     }
 }
@@ -201,6 +202,13 @@ impl<'a> Runner<'a> {
         let failing = self.queries.values().filter(|query| query.is_failing()).count();
         service.metrics.continuous.lag_seconds.set(now.saturating_duration_since(current_at).as_secs_f64());
         service.metrics.continuous.failing.set(failing as i64);
+    }
+
+    /// Leaves the last run of each query where the console can ask for it.
+    fn publish_runs(&self) {
+        let runs =
+            self.definitions.iter().filter_map(|(id, definition)| Some(self.queries.get(id)?.last_run(definition)));
+        *self.service.runs.lock() = runs.collect();
     }
 
     fn start_save(&mut self) {

@@ -144,9 +144,7 @@ impl DeletePath {
     ) -> Result<Selection, Failure> {
         let Some(name) = &selection.measurement else { return Ok(selection) };
         if map.fields(database.id, name).is_none() && !self.tags.has_metric(context, database, name).await? {
-            let name = clip(name, NAME_BYTES_MAX);
-            let text = format!("measurement {name:?} does not exist in this database: names are case-sensitive");
-            return Err(Failure::new(Code::NoMeasurement, text));
+            return Err(crate::lookup::no_measurement(map, database, name));
         }
         selection.includes_metric = may_have_metric(map, database.id, name);
         Ok(selection)

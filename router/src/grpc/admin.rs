@@ -6,7 +6,7 @@ use std::time::Duration;
 use meridian_client::Cluster;
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, Roles, ShardId, Timestamp};
+use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, ShardId, Timestamp};
 use tonic::{Request, Response};
 
 use super::{Served, audited, context, context_until, served, tokens, transfer};
@@ -150,21 +150,13 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> Served<v1::CreateTokenReply> {
-        let v1::CreateTokenRequest { name, roles, .. } = request.get_ref();
-        let object = format!("{name}, {}", Roles::from(roles.clone().unwrap_or_default()));
-        if roles.as_ref().is_some_and(|roles| roles.backup || roles.monitor) {
-            // An older node would drop these roles without a word.
-            let checked = self.0.catalogue.check_version(&self.context(&request), "such a role").await;
-            checked.map_err(|failure| meridian_proto::status_of(&failure))?;
-        }
-        self.forward(Some(("create token", object)), request, Cluster::create_token).await?;
-        Ok(Response::new(v1::CreateTokenReply { version: self.version() }))
+        let created = self.0.catalogue.create_token(&self.context(&request), request.into_inner()).await;
+        served(created.map(|()| v1::CreateTokenReply { version: self.version() }))
     }
 
     async fn revoke_token(&self, request: Request<v1::RevokeTokenRequest>) -> Served<v1::RevokeTokenReply> {
-        let name = request.get_ref().name.clone();
-        self.forward(Some(("revoke token", name.clone())), request.map(|_| &*name), Cluster::revoke_token).await?;
-        Ok(Response::new(v1::RevokeTokenReply { version: self.version() }))
+        let revoked = self.0.catalogue.revoke_token(&self.context(&request), &request.get_ref().name).await;
+        served(revoked.map(|()| v1::RevokeTokenReply { version: self.version() }))
     }
 
     async fn list_tokens(&self, request: Request<v1::ListTokensRequest>) -> Served<v1::ListTokensReply> {

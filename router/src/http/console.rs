@@ -29,6 +29,7 @@ const ASSETS: &[ConsoleAsset] = embed![
     "chart/plot.js",
     "chart/scale.js",
     "chart/series.js",
+    "chart/shapes.js",
     "chart/styles.js",
     "chart/time_axis.js",
     "chart/tooltip.js",
@@ -37,6 +38,7 @@ const ASSETS: &[ConsoleAsset] = embed![
     "cluster.css",
     "cluster.js",
     "cluster/grid.js",
+    "cluster/health.js",
     "cluster/moves.js",
     "cluster/nodes.js",
     "cluster/status.js",
@@ -49,15 +51,20 @@ const ASSETS: &[ConsoleAsset] = embed![
     "explore/completion.js",
     "explore/csv.js",
     "explore/editor.js",
+    "explore/editor_list.js",
     "explore/fetch_result.js",
     "explore/flux.js",
+    "explore/heat_map.js",
     "explore/influxql.js",
     "explore/json.js",
     "explore/languages.js",
+    "explore/library.js",
     "explore/link.js",
+    "explore/plan.js",
     "explore/promql.js",
     "explore/result.js",
     "explore/result_panel.js",
+    "explore/run.js",
     "explore/schema.js",
     "explore/sql.js",
     "explore/syntax.js",
@@ -66,12 +73,25 @@ const ASSETS: &[ConsoleAsset] = embed![
     "explore/toolbar.js",
     "explore/tree.js",
     "format.js",
+    "forms.js",
     "icon.svg",
+    "import.css",
+    "import.js",
+    "import/options.js",
+    "import/report.js",
+    "import/upload.js",
     "index.html",
+    "jobs.js",
     "main.js",
+    "management.js",
+    "overview.css",
+    "overview.js",
     "poll.js",
     "queries.js",
+    "query_log.js",
     "session.js",
+    "storage.js",
+    "tokens.js",
 ];
 
 const ASSET_HEADERS: [(HeaderName, &str); 5] = [
@@ -197,12 +217,12 @@ mod tests {
     }
 
     #[test]
-    fn the_assets_have_known_types_and_total_at_most_300_kb() {
+    fn the_assets_have_known_types_and_total_at_most_400_kb() {
         for one in ASSETS {
             assert_ne!(content_type(one.path), UNKNOWN_CONTENT_TYPE, "{}", one.path);
         }
         let bytes: usize = ASSETS.iter().map(|one| one.content.len()).sum();
-        assert!(bytes <= 300_000, "{bytes} bytes");
+        assert!(bytes <= 400_000, "{bytes} bytes");
     }
 
     #[test]

@@ -13,19 +13,24 @@ mod databases; // GET /api/databases
 mod delete; // POST /api/v2/delete
 mod flux; // POST /api/v2/query
 mod guard; // admission of requests
+mod import; // POST /api/import
 mod influxdb3; // queries and databases under /api/v3
 mod influxql; // /query
+mod jobs; // GET /api/jobs
 mod key; // Idempotency-Key
 mod openapi; // GET /api/openapi.json
 mod otlp; // POST /v1/metrics
+mod overview; // GET /api/overview
 mod panics; // panics of handlers and bodies
 mod parameters; // names of parameters and JSON keys
 mod probes; // /ping, /health, /ready and /metrics
 mod prometheus; // Prometheus' API for queries
+mod query_log; // GET /api/query-log
 mod remote_write; // POST /api/v1/write
 mod routes; // routes with their roles
 mod status; // GET /api/status
 mod tasks; // /api/v2/tasks
+mod tokens; // /api/tokens
 mod unread_body; // bodies that a handler has not read
 mod write; // POST /api/v2/write, /write and /api/v3/write_lp
 
@@ -42,6 +47,7 @@ use axum::{Extension, Router};
 use meridian_env::{Listener, UrlRest, serve_http};
 use meridian_types::Access::{Delete, Read, Write};
 use meridian_types::{Code, Failure, Timestamp};
+use tokio::sync::Semaphore;
 use tower::ServiceExt;
 use utoipa::IntoParams;
 use utoipa_axum::router::UtoipaMethodRouterExt;
@@ -83,6 +89,9 @@ struct HttpState {
     rules: Rules,
     buffers: BufferPool,
     status_poll: SharedPoll,
+    overview_poll: SharedPoll,
+    /// One permit for each import that may run.
+    imports: Arc<Semaphore>,
     ignored_input: IgnoredInputLog,
     started: Timestamp,
 }
@@ -111,7 +120,9 @@ pub(crate) async fn serve(services: Arc<Services>, listener: Box<dyn Listener>) 
         services,
         rules,
         buffers: <_>::default(),
-        status_poll: <_>::default(),
+        status_poll: SharedPoll::new(status::POLL_EVERY),
+        overview_poll: SharedPoll::new(overview::POLL_EVERY),
+        imports: Arc::new(Semaphore::new(import::IMPORTS_MAX)),
         ignored_input,
         started: clock.wall(),
     });
@@ -132,7 +143,7 @@ fn routes() -> Routes {
     let influxdb_read = alias(routes!(prometheus::read), "/api/v1/prom/read", "influxdb_remote_read", &database);
     let (probe, public) = (Rule::plain(Nothing, Json), Rule::plain(Public, Json));
     let (task_read, task_change) = (Rule::plain(AnyRole, Json), Rule::plain(Role(Write), Json));
-    Routes::default()
+    console_routes()
         .serve(routes!(write::v2), Rule::change(Role(Write), WriteV2))
         .serve(influxdb_1(routes!(write::v1)), Rule::change(Role(Write), WriteV1))
         .serve(influxdb_1(routes!(influxql::query)), Rule::read(AnyRole, Influxql))
@@ -174,11 +185,22 @@ fn routes() -> Routes {
         .serve(routes!(databases::list), Rule::read(AnyRole, Json))
         .serve(routes!(cardinality::cardinality), Rule::read(Role(Read), Json))
         .serve(routes!(changes::changes), Rule::plain(Role(Read), Json))
+        .serve(routes!(openapi::document).layer(Extension(DocumentCache::default())), public)
+}
+
+/// The files of the console, and the routes that only it has a use for.
+fn console_routes() -> Routes {
+    let (public, admin) = (Rule::plain(Public, Json), Rule::plain(Admin, Json));
+    Routes::default()
         .serve(routes!(console::root), public)
         .serve(routes!(console::folder), public)
         .serve(routes!(console::index), public)
         .serve(routes!(console::asset), public)
-        .serve(routes!(openapi::document).layer(Extension(DocumentCache::default())), public)
+        .serve(routes!(overview::overview), Rule { is_urgent: true, ..Rule::plain(Monitor, Json) })
+        .serve(routes!(query_log::list), Rule { is_urgent: true, ..Rule::plain(AnyRole, Json) })
+        .serve(routes!(import::import), Rule::plain(Role(Write), Json))
+        .serve(routes!(jobs::list), admin)
+        .serve(routes!(tokens::list, tokens::create, tokens::revoke), admin)
 }
 
 /// The routes of Prometheus and OpenTelemetry, for one database.

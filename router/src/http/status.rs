@@ -24,6 +24,9 @@ use super::{HttpState, Shared};
 use crate::report::{ClusterRecord, MoveRecord};
 use crate::status::{cluster_status, moves};
 
+/// Shortest time between two polls of the nodes.
+pub(super) const POLL_EVERY: Duration = Duration::from_secs(2);
+
 /// The object of `meridian cluster status --json`, and the moves of replicas.
 #[derive(Debug, Serialize, ToSchema)]
 struct StatusResponse {

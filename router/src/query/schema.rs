@@ -3,11 +3,10 @@
 
 use meridian_language::fields_with_metric;
 use meridian_proto::v1;
-use meridian_types::{Access, Code, Failure};
+use meridian_types::{Access, Failure};
 
 use super::QueryService;
 use crate::auth::RequestContext;
-use crate::clip::clip;
 
 impl QueryService {
     /// Returns the schema of a database or of one measurement, with everything that was acknowledged before this call.
@@ -40,9 +39,7 @@ impl QueryService {
             })
             .collect();
         if let Some(named) = named.filter(|_| measurements.is_empty()) {
-            let text =
-                format!("measurement {:?} does not exist in this database: names are case-sensitive", clip(named, 512));
-            return Err(Failure::new(Code::NoMeasurement, text));
+            return Err(crate::lookup::no_measurement(&map, &database, named));
         }
         Ok(v1::SchemaReply { measurements, ..Default::default() })
     }

@@ -8,12 +8,13 @@ use meridian_types::{Code, Failure};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Time from the start of a poll for which its result is reused.
-const REUSE_TIME: Duration = Duration::from_secs(2);
-
 /// The latest poll. At most one runs at a time.
-#[derive(Default, Debug)]
-pub(crate) struct SharedPoll(Mutex<Option<StartedPoll>>);
+#[derive(Debug)]
+pub(crate) struct SharedPoll {
+    /// Time from the start of a poll for which its result is reused.
+    reuse_time: Duration,
+    latest: Mutex<Option<StartedPoll>>,
+}
 
 #[derive(Clone, Debug)]
 struct StartedPoll {
@@ -23,6 +24,10 @@ struct StartedPoll {
 }
 
 impl SharedPoll {
+    pub(crate) fn new(reuse_time: Duration) -> Self {
+        Self { reuse_time, latest: Mutex::default() }
+    }
+
     /// Returns the result of a poll that is running or recent, or else that of `poll`, and the time since its start.
     pub(crate) async fn join_or_start(
         &self,
@@ -31,8 +36,8 @@ impl SharedPoll {
     ) -> Result<(Bytes, Duration), Failure> {
         let StartedPoll { start, mut result } = {
             let now = env.clock.now();
-            let mut latest = self.0.lock();
-            latest.take_if(|latest| latest.is_broken() || latest.has_ended() && now >= latest.start + REUSE_TIME);
+            let mut latest = self.latest.lock();
+            latest.take_if(|latest| latest.is_broken() || latest.has_ended() && now >= latest.start + self.reuse_time);
             latest.get_or_insert_with(|| StartedPoll::spawn(env, now, poll)).clone()
         };
         let result = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
@@ -71,7 +76,7 @@ mod tests {
     use super::*;
 
     fn world() -> (Env, SharedPoll) {
-        (SimHost::new("router", &Rng::from_seed(1)).env_inline(), SharedPoll::default())
+        (SimHost::new("router", &Rng::from_seed(1)).env_inline(), SharedPoll::new(Duration::from_secs(2)))
     }
 
     /// Offers a poll that takes `seconds`. Returns the viewer whose poll was run, and its age in seconds.

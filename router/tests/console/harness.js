@@ -165,6 +165,35 @@ export async function tabTo(locator) {
   assert.fail(`the keyboard does not reach ${locator}`);
 }
 
+/** Drops a file on the page. */
+export async function dropFile(page, name, content) {
+  const dataTransfer = await page.evaluateHandle(
+    ([name, content]) => {
+      const transfer = new DataTransfer();
+      transfer.items.add(new File([content], name));
+      return transfer;
+    },
+    [name, content],
+  );
+  await page.dispatchEvent("main", "drop", { dataTransfer });
+}
+
+/** Reaches a button by keyboard, and presses it. */
+export async function press(scope, name) {
+  const button = scope.getByRole("button", { name, exact: true });
+  await tabTo(button);
+  await button.page().keyboard.press("Enter");
+}
+
+/** Types the name that a destructive action asks for, and confirms. */
+export async function confirmByName(page, name) {
+  await tabTo(page.getByLabel(`Type ${name} to confirm`));
+  await page.keyboard.press("Control+A");
+  await page.keyboard.type(name);
+  await page.keyboard.press("Enter");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+}
+
 /** Checks what a page shows against WCAG 2.1 AA, in light and dark. */
 export async function assertAccessible(page) {
   await page.evaluate(axe.source);

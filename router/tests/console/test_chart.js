@@ -95,7 +95,7 @@ test("any values give a picture or a message", async () => {
     await plot.press("End");
     const hasValues = values.some(Number.isFinite);
     assert.equal((await firstSeriesPixels(page)) > 0, hasValues, String(values));
-    assert.equal(await page.getByText("No values to draw").isHidden(), hasValues);
+    assert.equal(await page.getByText("No data in this range").isHidden(), hasValues);
   }
 });
 

@@ -23,20 +23,20 @@ function rows(page, card) {
 }
 
 for (const signal of ["SIGKILL", "SIGSTOP"]) {
-  test(`a fresh page has the verdict of the CLI after ${signal} for one node, and for two`, async (context) => {
+  test(`a fresh page has the summary of the CLI after ${signal} for one node, and for two`, async (context) => {
     const harness = await start(context);
     for (const [node, beginning, state] of [
-      ["n3", "writes and reads work", /degraded/],
-      ["n1", "no majority", /no quorum/],
+      ["n3", "degraded", /degraded/],
+      ["n1", "unavailable", /no quorum/],
     ]) {
       harness.signal(node, signal);
       // Leaders notice one after the other that a follower is gone.
-      const verdict = await until(async () => {
-        const { verdict } = await cliStatus(harness);
-        return verdict.startsWith(beginning) && verdict.includes("g0, s1 to s8: start") && verdict;
+      const summary = await until(async () => {
+        const { summary } = await cliStatus(harness);
+        return summary.startsWith(beginning) && summary.includes("g0, s1 to s8): start") && summary;
       });
-      const page = await harness.open();
-      await page.getByRole("status").getByText(verdict, { exact: true }).waitFor({ timeout: 10_000 });
+      const page = await harness.open("#/cluster");
+      await page.getByRole("status").getByText(summary.slice(1)).waitFor({ timeout: 10_000 });
       assert.match(await rows(page, "Nodes").first().innerText(), new RegExp(`${node}\\s+unreachable`));
       assert.match(await rows(page, "Shards").first().innerText(), state);
       await assertAccessible(page);
@@ -47,16 +47,16 @@ for (const signal of ["SIGKILL", "SIGSTOP"]) {
 
 test("a silent router is named, and the last data stays with its age", async (context) => {
   const harness = await start(context, { flags: ["--processes"] });
-  const page = await harness.open();
-  const healthy = page.getByRole("status").getByText(/^healthy/);
+  const page = await harness.open("#/cluster");
+  const healthy = page.getByRole("status").getByText(/^Healthy/);
   await healthy.waitFor();
   harness.signal("router", "SIGSTOP");
   await page
     .getByRole("alert")
     .getByText(/The data below is \d+ s old/)
     .waitFor();
-  assert.match(await page.getByRole("alert").innerText(), /^The router does not answer/);
-  assert.match(await page.getByRole("status").innerText(), /^unknown/);
+  assert.match(await page.getByRole("alert").innerText(), /^The router is not responding/);
+  assert.match(await page.getByRole("status").innerText(), /^Unknown/);
   assert.equal(await rows(page, "Shards").count(), 9);
   harness.signal("router", "SIGCONT");
   await healthy.waitFor();
@@ -70,7 +70,7 @@ test("the cold tier has a line, which names a store that is gone", async (contex
   await harness.meridian("db", "create", "old", "--cold-after=1d");
   await fetch(`http://${harness.http}/write?db=old`, { method: "POST", body: "m v=1 1" });
   await harness.meridian("cold", "sync");
-  const page = await harness.open();
+  const page = await harness.open("#/cluster");
   await page.getByText(/^Cold tier: .+ in 1 object, 0 B waiting to move$/).waitFor();
   await rm(store, { recursive: true });
   await harness.meridian("cold", "verify", "--timeout=1s");
@@ -84,7 +84,7 @@ test("a move appears and ends", async (context) => {
   const { voters, leader } = groups.find((group) => group.id === "s1");
   const from = voters.find((node) => node !== leader);
   const to = nodes.find((node) => !voters.includes(node.id)).id;
-  const page = await harness.open();
+  const page = await harness.open("#/cluster");
   // The move cannot end while its target is paused.
   harness.signal(to, "SIGSTOP");
   const begun = await harness.meridian("shard", "move", "s1", `--from=${from}`, `--to=${to}`);
@@ -98,7 +98,7 @@ test("a move appears and ends", async (context) => {
   await rows(page, "Moves")
     .filter({ hasText: `dones1${from}${to}` })
     .waitFor();
-  await page.getByText("0 under way").waitFor();
+  await page.getByText("0 in progress").waitFor();
 });
 
 test("of 1,024 shards the broken one is first, and the keyboard reaches the others", async (context) => {
@@ -109,7 +109,7 @@ test("of 1,024 shards the broken one is first, and the keyboard reaches the othe
   json.nodes[0].region = `<img src=x>, "서울"`;
   const page = await harness.newPage();
   await page.route("**/api/status", (route) => route.fulfill({ json }));
-  await page.goto(harness.url);
+  await page.goto(`${harness.url}ui/#/cluster`);
   assert.match(await rows(page, "Shards").first().innerText(), /^s900\s+no quorum/);
   await page.getByRole("columnheader", { name: json.nodes[0].region }).waitFor();
 
@@ -142,7 +142,7 @@ test("old and new shards show their times and readers, and their series are not 
   json.resizes = [{ placement: "default", phase: "preparing", from: 2, to: 1 }];
   const page = await harness.newPage();
   await page.route("**/api/status", (route) => route.fulfill({ json }));
-  await page.goto(harness.url);
+  await page.goto(`${harness.url}ui/#/cluster`);
   await page.getByText("Resize of placement default from 2 to 1 shard: preparing").waitFor();
   await page.getByText("≥ 900").waitFor();
   const [lacking, pending, old] = await rows(page, "Shards").allInnerTexts();

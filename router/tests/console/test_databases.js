@@ -3,14 +3,49 @@
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
 
-import { assertAccessible, ConsoleHarness, tabTo } from "./harness.js";
+import { assertAccessible, confirmByName, ConsoleHarness, press, tabTo } from "./harness.js";
 
 const harness = await ConsoleHarness.start({ flags: [] });
 afterEach(() => harness.closePages());
 after(() => harness.stop());
 
-test("a cluster without databases says how to create one", async () => {
-  await (await harness.open("#/databases")).getByText("meridian db create").waitFor();
+test("a database is created, given a retention and dropped, by keyboard", async () => {
+  const [page, name] = [await harness.open("#/databases"), "공장 (a+b)"];
+  await page.getByText("There are no databases").waitFor();
+  await press(page, "Create database");
+  await page.keyboard.type(name);
+  await page.keyboard.press("Tab");
+  await page.keyboard.type("30d");
+  await assertAccessible(page);
+  await page.keyboard.press("Enter");
+  await page.getByRole("cell", { name: "30d" }).waitFor();
+
+  await press(page, `Set retention of ${name}`);
+  await page.getByLabel("Retention, such as").fill("");
+  await confirmByName(page, name);
+  await page.getByRole("cell", { name: "forever" }).waitFor();
+
+  await press(page, `Drop ${name}`);
+  for (const wrong of ["", "공장"]) {
+    await page.keyboard.type(wrong);
+    await page.keyboard.press("Enter");
+    assert.deepEqual((await harness.influxql("SHOW DATABASES")).series[0].values, [[name]]);
+  }
+  await confirmByName(page, name);
+  await page.getByText("There are no databases").waitFor();
+});
+
+test("of several retention policies only the chosen one is dropped, and a rejected change is explained", async () => {
+  await harness.influxql("CREATE DATABASE two; CREATE RETENTION POLICY week ON two DURATION 7d REPLICATION 1");
+  const page = await harness.open("#/databases");
+  await press(page, "Drop two.week");
+  await confirmByName(page, "two.week");
+  assert.equal((await harness.influxql("SHOW RETENTION POLICIES ON two")).series[0].values[0][0], "autogen");
+  await press(page, "Create database");
+  await page.keyboard.type("two");
+  await page.keyboard.press("Enter");
+  await page.getByRole("dialog").getByText("already exists").waitFor();
+  await harness.influxql("DROP DATABASE two");
 });
 
 test("retention and placement are listed, and series are counted on request", async () => {

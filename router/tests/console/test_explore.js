@@ -166,7 +166,7 @@ for (const lang of LANGUAGES) {
       await route.fulfill({ body: text.slice(0, text.length / 2) });
     });
     await button(page, "Run").click();
-    await resultSays(page, "The answer was cut off");
+    await resultSays(page, "The response was cut off");
     await chart(page, 2).waitFor();
   });
 }
@@ -207,7 +207,7 @@ test("little data and broken links give a result or a clear message", async () =
     "db=air&lang=promql&q=sensors_temperature[1d]": "150 rows",
     "db=missing&q=SELECT * FROM a": "missing",
     "db=air&lang=cobol&q=1": 'lang is "cobol"',
-    "db=air&from=yesterday": '"yesterday" is no time',
+    "db=air&from=yesterday": 'Invalid time "yesterday"',
     "db=air&q=SELECT%20%E0%A4%A": "line 1, column 8",
   })) {
     await page.goto(`${harness.url}ui/#/explore?${link}`);
@@ -219,7 +219,7 @@ test("a field of another policy leads to its data, however old, and follows the 
   await harness.influxql("CREATE DATABASE plant; CREATE RETENTION POLICY archive ON plant DURATION INF REPLICATION 1");
   await harness.write("plant/archive", "pump flow=1 1500000000000000000");
   const page = await explore({ db: "plant" });
-  for (const name of ["archive", "flow", "Go to the newest data"]) await button(page, name).click();
+  for (const name of ["archive", "flow", "Show all time"]) await button(page, name).click();
   for (const lang of LANGUAGES) {
     await page.getByLabel("Language").selectOption(lang);
     await resultSays(page, "1 series ·");
@@ -231,7 +231,7 @@ test("a link drops nothing, and Run does so only after a confirmation", async ()
   await harness.influxql("CREATE DATABASE precious");
   const page = await harness.newPage();
   const unguarded = [];
-  page.on("request", (request) => /query(?!\?read_only=true)/.test(request.url()) && unguarded.push(request));
+  page.on("request", (request) => /query(?!\?read_only=true|_log)/.test(request.url()) && unguarded.push(request));
   await page.goto(`${harness.url}ui/#/explore?q=SHOW DATABASES; DROP DATABASE precious`);
   await resultSays(page, "so it was not sent");
   await page.getByLabel("Time range").selectOption("Last 7 days");
@@ -287,7 +287,7 @@ test("a large schema is shown in pages, and is searched whole", async () => {
   await editor(page).press("Control+Space");
   await page.getByText("The first 100 are shown").waitFor();
   assert.equal(await page.getByRole("listbox").getByRole("option").count(), 100);
-  await page.getByRole("searchbox").fill("F99");
+  await page.getByRole("searchbox", { name: "schema" }).fill("F99");
   await button(page, "f99").click();
   await chart(page, 1).waitFor();
 });

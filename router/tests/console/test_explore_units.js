@@ -45,7 +45,7 @@ const ANSWERS = {
     values: ['a,"b"\r\n\r\nc', "#d"],
   },
   promql: {
-    text: '{"data":{"result":[{"metric":{"a":"],["},"values":[[1,"1.5"],[2,"-Inf"],[3,"NaN"]]}]}}',
+    text: '{"data":{"resultType":"matrix","result":[{"metric":{"a":"],["},"values":[[1,"1.5"],[2,"-Inf"],[3,"NaN"]]}]}}',
     values: [1.5, -Infinity, NaN],
   },
 };
@@ -74,7 +74,7 @@ test("long integers keep their digits, and text or floats that look like them st
 
 test("CSV text is no formula, and negative numbers stay numbers", () => {
   const formulas = ["=1+1", "+1", "-1+2", "@a", " =a", "\tb", "a;=b"];
-  assert.equal(csvRecord(formulas), `'=1+1,'+1,'-1+2,'@a,' =a,"'\tb","a;=b"\r\n`);
+  assert.equal(csvRecord(formulas), `'=1+1,'+1,'-1+2,'@a,' =a,"'\tb","a;'=b"\r\n`);
   assert.equal(csvRecord([-1.5, -1e-7, -5n, null, "", 'a"b']), '-1.5,-1e-7,-5,,"","a""b"\r\n');
 });
 
@@ -119,6 +119,7 @@ test("SELECT with INTO is a change, and a name or a text like it is none", () =>
 
 test("a link holds the state, and what is wrong with one is named", () => {
   const state = { db: "a&b/c", lang: "flux", q: "1 + 2 #\n%한", view: "table", from: "now-7d", to: "now", tz: "local" };
+  Object.assign(state, { q2: "b", q3: "c", q4: "", style: "bars", step: "5m", refresh: "30s" });
   assert.deepEqual(parseLink(new URLSearchParams(formatLink(state).split("?")[1]), NOW_MS), { state, problems: [] });
   for (const broken of ["lang=constructor", "toString=1", "from=5", "from=now", "to=9999-01-01T00:00:00Z"]) {
     assert.equal(parseLink(new URLSearchParams(broken), NOW_MS).problems.length, 1, broken);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { after, test } from "node:test";
 
-import { ConsoleHarness } from "./harness.js";
+import { ConsoleHarness, dropFile } from "./harness.js";
 
 const harness = await ConsoleHarness.start();
 after(() => harness.stop());
@@ -17,7 +17,7 @@ test("a chart of the demo is two clicks from the first page, and its URL restore
   assert.equal(response.headers()["content-security-policy"], "default-src 'self'");
   await page
     .getByRole("status")
-    .getByText(/^healthy/)
+    .getByText(/^Healthy/)
     .waitFor();
 
   await page.getByRole("link", { name: "Explore" }).click();
@@ -36,5 +36,15 @@ test("a chart of the demo is two clicks from the first page, and its URL restore
 
   await page.goBack();
   await page.goBack();
-  await page.getByRole("heading", { name: "Cluster" }).waitFor();
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+});
+
+test("a CSV file that is dropped on the first page is a chart after two clicks", async () => {
+  const page = await harness.open();
+  await page.getByRole("application").first().waitFor();
+  await dropFile(page, "meter.csv", "day,kwh\n2021-03-01,4.5\n2022-03-02,5\n2024-03-03,3.25\n");
+  await page.getByText("Ready to import 3 lines").waitFor();
+  await page.getByRole("button", { name: "Import", exact: true }).click();
+  await page.getByRole("link", { name: "Show chart" }).click();
+  await page.getByRole("application", { name: /^Chart of 1 series from 2021-03-01.* to 2024-03-03/ }).waitFor();
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { after, test } from "node:test";
 
-import { assertAccessible, ConsoleHarness, tabTo, until } from "./harness.js";
+import { assertAccessible, ConsoleHarness, press, tabTo, until } from "./harness.js";
 
 const harness = await ConsoleHarness.start({ flags: ["--processes", "--query-timeout=10m"] });
 after(() => harness.stop());
@@ -44,8 +44,22 @@ test("a query that is cancelled by keyboard stops on the nodes", async () => {
   await until(async () => (await scansOnNodes()) > 0);
   await page.keyboard.press("Enter");
 
-  await page.getByRole("status").getByText("is cancelled").waitFor();
+  await page.getByRole("status").getByText("was cancelled").waitFor();
   assert.match(await (await answer).text(), /interrupted by KILL QUERY/);
   await until(async () => (await scansOnNodes()) === 0, 5000);
   await page.getByText("No query is running").waitFor();
+});
+
+test("the log has slow and failed queries as text, and leads to Explore", async () => {
+  await harness.write("logged", "m v=1");
+  await harness.meridian("config", "set", "slow_query_threshold", "0");
+  await harness.influxql("SELECT v AS fine FROM m", "logged");
+  await harness.fetch("query?db=logged&q=SELECT avg(v) AS %22<img src=x>%22 FROM m");
+  const page = await harness.open("#/queries");
+  await page.getByRole("link", { name: "AS fine" }).waitFor();
+  await press(page, "Failed");
+  await page.getByRole("link", { name: "AS fine" }).waitFor({ state: "detached" });
+  await assertAccessible(page);
+  await page.getByRole("link", { name: "<img src=x>" }).click();
+  await page.getByRole("alert").getByText("did you mean mean()?").waitFor();
 });

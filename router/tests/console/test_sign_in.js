@@ -24,7 +24,7 @@ test("a wrong token is named, and the right one travels only as a header", async
   assert.match(await page.getByRole("dialog").getByRole("alert").innerText(), /token/);
   await assertAccessible(page);
   await enterToken(page, ` ${token} `);
-  await page.getByText(/^healthy/).waitFor();
+  await page.getByText(/^Healthy/).waitFor();
   await page.getByRole("link", { name: "Queries" }).click();
   await page.reload();
   await page.getByText("No query is running").waitFor();
@@ -42,7 +42,7 @@ test("a closed form can be opened again", async () => {
   await page.keyboard.press("Escape");
   await page.getByRole("button", { name: "Enter a token" }).click();
   await enterToken(page, token);
-  await page.getByText(/^healthy/).waitFor();
+  await page.getByText(/^Healthy/).waitFor();
 });
 
 test("a reader opens a link, sees only its databases, and is told what needs the admin role", async () => {
@@ -51,9 +51,9 @@ test("a reader opens a link, sees only its databases, and is told what needs the
   const page = await harness.open("#/explore?db=demo&lang=influxql&q=SHOW+MEASUREMENTS&view=table");
   await enterToken(page, stdout.trim());
   await page.getByRole("cell", { name: "sensors" }).waitFor();
-  for (const name of ["Cluster", "Queries"]) {
+  for (const name of ["Overview", "Cluster", "Queries", "Jobs", "Tokens"]) {
     await page.getByRole("link", { name }).click();
-    await page.getByRole("heading", { name }).waitFor();
+    await page.getByRole("heading", { name, exact: true }).waitFor();
     assert.match(await page.getByRole("alert").innerText(), /admin/);
   }
   await page.getByRole("link", { name: "Databases" }).click();
@@ -68,6 +68,6 @@ test("signing in needs no quorum", async () => {
   await enterToken(page, token);
   await page
     .getByRole("status")
-    .getByText(/^no majority/)
+    .getByText(/^Unavailable/)
     .waitFor({ timeout: 10_000 });
 });

@@ -1,6 +1,6 @@
 // Finds the point that a pointer or a key selects.
 
-import { indexesIn, isValue, nextPoint, pointNear, timeOf, valueAt, valueOf } from "./series.js";
+import { drawn, heightOf, indexesIn, isValue, nextPoint, pointNear, timeOf, valueAt, valueOf } from "./series.js";
 
 /** @import {Plot} from "./plot.js" */
 /** @import {ChartPoint} from "./series.js" */
@@ -23,7 +23,7 @@ export function pointAtPixel(plot, x, y) {
       const other = { line, index };
       if (isValue(valueOf(other)) && distanceTo(plot, other, x, y) < distanceTo(plot, point, x, y)) point = other;
     }
-    const value = valueAt(line, timeMs);
+    const value = valueAt(drawn(line), timeMs);
     const lineDistance = value === null ? Infinity : Math.abs(plot.y.toPixel(value) - y);
     const distance = Math.min(distanceTo(plot, point, x, y), lineDistance);
     if (distance < bestDistance) [best, bestDistance] = [point, distance];
@@ -67,7 +67,7 @@ export function pointAfterKey(plot, point, key) {
  */
 export function pointsNear(plot, timeMs) {
   const points = plot.lines.flatMap((line) => pointNear(line, timeMs, plot.x.domain) ?? []);
-  return points.sort((a, b) => valueOf(b) - valueOf(a));
+  return points.sort((a, b) => heightOf(b) - heightOf(a));
 }
 
 /**

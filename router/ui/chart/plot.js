@@ -1,7 +1,8 @@
 // Lays out the axes and paints them and the lines. Coordinates are CSS pixels.
 
 import { clamp, interpolate, LinearScale } from "./scale.js";
-import { clip, pointNear, timeOf, valueExtent, valueOf } from "./series.js";
+import { clip, drawn, heightOf, pointNear, timeOf, valueExtent } from "./series.js";
+import { arrange, paintArea, paintShapes } from "./shapes.js";
 import { styleOf } from "./styles.js";
 import { timeTicks } from "./time_axis.js";
 import { traceLine } from "./trace.js";
@@ -32,17 +33,20 @@ export class Plot {
    * @param {ChartLine[]} lines
    * @param {import("./scale.js").Interval} range
    * @param {boolean} utc
+   * @param {import("./shapes.js").ChartStyle} style
    */
-  constructor(canvas, lines, range, utc) {
+  constructor(canvas, lines, range, utc, style = "lines") {
+    arrange(lines, style);
+    this.style = style;
     this.lines = lines;
     this.utc = utc;
     this.#theme = getComputedStyle(canvas);
     this.#size = canvas.getBoundingClientRect();
     const context = this.#clear(canvas);
-    const clipped = lines.map((line) => clip(line, range));
+    const clipped = lines.map((line) => clip(drawn(line), range));
     const extent = valueExtent(clipped);
     const bottom = this.#size.height - MARGIN.bottom;
-    const { domain, ticks } = valueAxis(extent ?? [0, 1], Math.max(5, bottom / TICK_SPACING.value));
+    const { domain, ticks } = verticalAxis(this, extent ?? [0, 1], Math.max(5, bottom / TICK_SPACING.value));
     const left = Math.ceil(Math.max(...ticks.map(({ label }) => context.measureText(label).width))) + 2 * LABEL_GAP;
     this.x = new LinearScale(range, [left, this.#size.width - MARGIN.right]);
     this.y = new LinearScale(domain, [bottom, MARGIN.top]);
@@ -51,9 +55,18 @@ export class Plot {
 
     this.#paintValueAxis(context, ticks);
     this.#paintTimeAxis(context);
+    if (!this.hasLines) {
+      paintShapes(this, context, (variable) => this.#theme.getPropertyValue(variable));
+      return;
+    }
     const samples = clipped.reduce((sum, { times }) => sum + times.length, 0);
     context.lineWidth = lines.length > CROWDED.lines || samples > CROWDED.samples ? 1 / this.pixelRatio : 1.5;
     lines.forEach((line, index) => this.#paintLine(context, line, clipped[index]));
+  }
+
+  /** @returns {boolean} */
+  get hasLines() {
+    return this.style === "lines" || this.style === "areas";
   }
 
   /**
@@ -77,7 +90,7 @@ export class Plot {
    * @returns {[x: number, y: number]}
    */
   positionOf(point) {
-    return [this.x.toPixel(timeOf(point)), this.y.toPixel(valueOf(point))];
+    return [this.x.toPixel(timeOf(point)), this.y.toPixel(heightOf(point))];
   }
 
   /**
@@ -108,7 +121,7 @@ export class Plot {
     context.textAlign = "right";
     for (const { value, label } of ticks) {
       const y = this.#snap(this.y.toPixel(value));
-      context.strokeRect(left, y, right - left, 0);
+      if (this.style !== "heatmap") context.strokeRect(left, y, right - left, 0);
       context.fillText(label, left - LABEL_GAP, y);
     }
   }
@@ -146,6 +159,7 @@ export class Plot {
   #paintLine(context, line, clipped) {
     const { stroke, fill, shape } = styleOf(line.id);
     context.strokeStyle = context.fillStyle = this.#theme.getPropertyValue(stroke);
+    if (this.style === "areas") paintArea(this, context, clipped);
     context.beginPath();
     const isolated = traceLine(clipped, this, context);
     context.stroke();
@@ -184,4 +198,21 @@ export class Plot {
   #snap(coordinate) {
     return (Math.floor(coordinate * this.pixelRatio) + 0.5) / this.pixelRatio;
   }
+}
+
+/**
+ * A heat map has a row for each line. Bars, stacks and areas begin at zero.
+ * @param {{lines: ChartLine[], style: import("./shapes.js").ChartStyle}} plot
+ * @param {import("./scale.js").Interval} extent
+ * @param {number} stepsMax
+ * @returns {ReturnType<typeof valueAxis>}
+ */
+function verticalAxis({ lines, style }, [min, max], stepsMax) {
+  if (style === "heatmap") {
+    const every = Math.ceil(lines.length / (1.5 * stepsMax));
+    const ticks = lines.map(({ label }, row) => ({ value: row + 0.5, label })).filter((_, row) => row % every === 0);
+    return { domain: [0, lines.length], ticks };
+  }
+  if (style === "lines" || style === "points") return valueAxis([min, max], stepsMax);
+  return valueAxis([Math.min(min, 0), min === 0 && max === 0 ? 1 : Math.max(max, 0)], stepsMax);
 }

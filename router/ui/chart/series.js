@@ -6,7 +6,11 @@ import { fractionOf, interpolate } from "./scale.js";
 
 /** @typedef {{times: number[], values: (number | null)[]}} Samples Times are in ms, ascending. */
 /** @typedef {Samples & {label: string}} ChartSeries */
-/** @typedef {ChartSeries & {id: number}} ChartLine The id is the position in the legend, and selects the style. */
+/**
+ * The id is the position in the legend, and selects the colour. In stacks and heat maps, `heights` has the place of each
+ * value on the vertical axis.
+ * @typedef {ChartSeries & {id: number, heights?: (number | null)[]}} ChartLine
+ */
 /** @typedef {{line: ChartLine, index: number}} ChartPoint */
 
 export const isValue = /** @type {(value: unknown) => value is number} */ (Number.isFinite);
@@ -112,6 +116,22 @@ export function timeOf({ line, index }) {
  */
 export function valueOf({ line, index }) {
   return line.values[index] ?? NaN;
+}
+
+/**
+ * @param {ChartPoint} point
+ * @returns {number} Its place on the vertical axis.
+ */
+export function heightOf({ line, index }) {
+  return (line.heights ?? line.values)[index] ?? NaN;
+}
+
+/**
+ * @param {ChartLine} line
+ * @returns {Samples} The line as it is drawn.
+ */
+export function drawn(line) {
+  return line.heights ? { times: line.times, values: line.heights } : line;
 }
 
 /**

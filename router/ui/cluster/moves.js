@@ -16,7 +16,7 @@ const COLUMNS = [
   { title: "From", cell: (move) => move.from ?? "–" },
   { title: "To", cell: (move) => move.to ?? "–" },
   { title: "Progress", cell: progress },
-  { title: "Begun (UTC)", cell: (move) => formatSecond(move.begun) },
+  { title: "Started (UTC)", cell: (move) => formatSecond(move.begun) },
   { title: "Reason", cell: (move) => move.reason },
 ];
 
@@ -25,14 +25,14 @@ const COLUMNS = [
  * @returns {HTMLElement | null}
  */
 export function movesCard(moves) {
-  if (!moves) return card("Moves", null, element("p", { class: "empty" }, "Unknown: the catalogue does not answer."));
+  if (!moves) return card("Moves", null, element("p", { class: "empty" }, "Unknown: the catalogue is not responding."));
   if (moves.length === 0) return null;
   const active = moves.filter((move) => !move.ended);
   const ended = moves.filter((move) => move.ended).sort((a, b) => Date.parse(b.begun) - Date.parse(a.begun));
   const rows = [...active, ...ended.slice(0, ENDED_MOVES_MAX)];
   return card(
     "Moves",
-    `${formatCount(active.length)} under way`,
+    `${formatCount(active.length)} in progress`,
     table(COLUMNS, rows, (move) => move.id),
   );
 }

@@ -2,7 +2,7 @@
 
 /**
  * @typedef {object} ClusterStatus
- * @property {string} verdict
+ * @property {string} summary
  * @property {boolean} healthy
  * @property {number} age_ms
  * @property {string} cluster

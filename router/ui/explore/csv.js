@@ -4,7 +4,9 @@ import { countRows, toTables } from "./result.js";
 
 /** @import { ResultCell, ResultSeries } from "./result.js" */
 
-const FORMULA = /^(?:[\t\r\n]|\s*[=+\-@＝＋－＠])/;
+/** A spreadsheet that expects another delimiter begins a cell after each of these. */
+const CELLS = /[^;\t\r\n]*[;\t\r\n]?/g;
+const FORMULA = /^(?:'|[\s\p{Cc}"]*[=+\-@＝＋－＠])/u;
 const NEGATIVE_NUMBER = /^-\d+(?:\.\d+)?(?:e[-+]?\d+)?$/;
 const ROWS_PER_PART = 10_000;
 
@@ -37,10 +39,21 @@ export function* csvParts(series, isUtc) {
 export function csvRecord(cells) {
   const fields = cells.map((cell) => {
     const text = String(cell ?? "");
-    const safe = FORMULA.test(text) && !NEGATIVE_NUMBER.test(text) ? `'${text}` : text;
+    const safe = NEGATIVE_NUMBER.test(text) ? text : escapeFormulas(text);
     return cell === "" || /[",;\t\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
   });
   return `${fields.join(",")}\r\n`;
+}
+
+/**
+ * The rule of `--format excel-csv`, which `meridian import` reverses.
+ * @param {string} text
+ * @returns {string}
+ */
+function escapeFormulas(text) {
+  return text.replace(CELLS, (cell, at) =>
+    FORMULA.test(cell) || (at === 0 && /^[\t\r\n]/.test(cell)) ? `'${cell}` : cell,
+  );
 }
 
 /** Splits text into records, wherever its pieces are cut. */

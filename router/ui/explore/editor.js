@@ -8,15 +8,17 @@ import { tokenize } from "./syntax.js";
 /** @import { QuerySuggestion } from "./completion.js" */
 /** @import { QueryLanguage } from "./languages.js" */
 
-/** @typedef {{onRun(): void, suggest(text: string, caret: number): Promise<QuerySuggestion[]>}} EditorListeners */
+/** @typedef {{onRun(): void, onEdit(): void, suggest(text: string, caret: number): Promise<QuerySuggestion[]>}} EditorListeners */
 
 const HIGHLIGHTED_LENGTH_MAX = 10_000;
+
+/** Makes the ids of each editor its own. */
+let editorCount = 0;
 
 export class QueryEditor {
   #input = element("textarea", {
     "aria-label": "Query",
     "aria-autocomplete": "list",
-    "aria-controls": "suggestions",
     "aria-describedby": "editor-keys",
     placeholder: "Type a query, or choose a field in the schema",
     autocapitalize: "off",
@@ -24,7 +26,7 @@ export class QueryEditor {
   });
   #colours = element("div", { "aria-hidden": "true" });
   #marks = element("div", { "aria-hidden": "true", class: "marks" });
-  #list = element("ul", { id: "suggestions", role: "listbox", "aria-label": "Suggestions" });
+  #list = element("ul", { id: `suggestions-${++editorCount}`, role: "listbox", "aria-label": "Suggestions" });
   #popup = element("div", { class: "suggestions", hidden: true }, this.#list);
   #language = LANGUAGES.influxql;
   /** @type {QuerySuggestion[]} */
@@ -37,6 +39,7 @@ export class QueryEditor {
   /** @param {EditorListeners} listeners */
   constructor(listeners) {
     this.#listeners = listeners;
+    this.#input.setAttribute("aria-controls", this.#list.id);
     const layers = element("div", { class: "layers" }, this.#marks, this.#colours, this.#input);
     this.root = element("div", { class: "editor" }, element("div", { class: "scroll" }, layers), this.#popup);
     this.#input.addEventListener("keydown", (event) => {
@@ -44,6 +47,7 @@ export class QueryEditor {
     });
     this.#input.addEventListener("input", (event) => {
       this.#paint();
+      listeners.onEdit();
       if (/^[\p{L}\p{N}_$."'{-]$/u.test(/** @type {InputEvent} */ (event).data ?? "")) this.#open(-1);
       else this.#close();
     });
@@ -66,6 +70,15 @@ export class QueryEditor {
     if (text !== this.text) this.#input.value = text;
     this.#close();
     this.#paint();
+  }
+
+  /** @param {string} label */
+  setLabel(label) {
+    this.#input.ariaLabel = label;
+  }
+
+  focus() {
+    this.#input.focus();
   }
 
   /** @param {number} offset The start of the token to underline until the next edit. */
@@ -114,7 +127,7 @@ export class QueryEditor {
     if (generation !== this.#generation || isTyped) return;
     this.#suggestions = found.slice(0, SUGGESTIONS_MAX);
     const options = this.#suggestions.map(({ name, kind }, index) => {
-      const attributes = { id: `suggestion-${index}`, role: "option", onclick: () => this.#accept(index) };
+      const attributes = { id: `${this.#list.id}-${index}`, role: "option", onclick: () => this.#accept(index) };
       return element("li", attributes, element("span", {}, name), element("small", {}, kind));
     });
     const limit = element("p", { class: "muted" }, `The first ${SUGGESTIONS_MAX} are shown. Type more.`);

@@ -21,11 +21,11 @@ export async function fetchResult({ path, body, decoder }, signal) {
   const { result } = decoder;
   if (ending === "limit") {
     result.warnings.push(
-      `Reading stopped at ${ANSWER_BYTES_MAX / 1e6} MB. The rest of the answer is left out, also from the CSV. ` +
+      `Reading stopped at ${ANSWER_BYTES_MAX / 1e6} MB. The remaining rows are omitted, also from the CSV. ` +
         "Aggregate, filter or choose a shorter range.",
     );
   } else if (ending === "broken" || !isWhole) {
-    result.error ||= "The answer was cut off, so the result is incomplete. Run the query again.";
+    result.error ||= "The response was cut off, so the result is incomplete. Run the query again.";
   }
   return result;
 }

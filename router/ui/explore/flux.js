@@ -1,6 +1,7 @@
 // Flux as a `QueryLanguage`: its words, its requests, and its answers in annotated CSV.
 
 import { CsvReader } from "./csv.js";
+import { explained } from "./plan.js";
 import { emptyResult, NUMERIC_TYPES, parseFloatCell } from "./result.js";
 import { DOUBLE_QUOTED, quoted, tokenize, tokenPattern } from "./syntax.js";
 import { toRfc3339 } from "./time.js";
@@ -63,22 +64,24 @@ export function columnQuery({ database, measurement, name, type }, groupBy) {
  * @param {string} text
  * @param {string} _database A program names its buckets itself.
  * @param {TimeRange} range
+ * @param {string} [view]
  * @returns {QueryRequest}
  */
-export function prepare(text, _database, range) {
+export function prepare(text, _database, range, view) {
   const tokens = tokenize(text, TOKENS).map((token) => token.text);
   // The option in `extern` would override a program's own.
   const hasOwnOption = tokens.some((token, index) => token === "option" && tokens[index + 1] === "v");
   const used = hasOwnOption ? [] : WORDS.variable.filter((variable) => tokens.includes(variable));
   const dialect = { annotations: ["datatype", "group", "default"] };
   const json = JSON.stringify({ query: text, dialect, extern: used.length > 0 ? rangeOption(range) : undefined });
-  return {
+  const query = {
     path: "api/v2/query",
     body: new Blob([json], { type: "application/json" }),
     decoder: new FluxDecoder(),
     substitution: { text, replaced: [] },
     usesRange: used.includes("v.timeRangeStart"),
   };
+  return view === "plan" ? explained(query) : query;
 }
 
 /**

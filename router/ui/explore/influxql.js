@@ -1,6 +1,7 @@
 // InfluxQL as a `QueryLanguage`: its words, its requests, and its answers in chunks of JSON.
 
 import { parseExact, parsePrefix } from "./json.js";
+import { explained } from "./plan.js";
 import { emptyResult, NUMERIC_TYPES } from "./result.js";
 import { DOUBLE_QUOTED, quoted, SINGLE_QUOTED, substitute, tokenize, tokenPattern } from "./syntax.js";
 import { toRfc3339 } from "./time.js";
@@ -55,12 +56,15 @@ export function columnQuery({ measurement, name, type }, groupBy) {
  * @param {string} text
  * @param {string} database
  * @param {TimeRange} [range]
+ * @param {string} [view]
  * @returns {QueryRequest}
  */
-export function prepare(text, database, range) {
-  const substitution = substitute(text, TOKENS, range ? variables(range) : {});
+export function prepare(text, database, range, view) {
+  // Spaces keep the positions of errors.
+  const statement = text.replace(/^\s*explain(\s+analyze)?\b/i, (words) => words.replace(/\S/g, " "));
+  const substitution = substitute(statement, TOKENS, range ? variables(range) : {});
   const statements = changingStatements(substitution.text);
-  return {
+  const query = {
     path: "query?read_only=true",
     body: new URLSearchParams({ q: substitution.text, db: database, chunked: "true", chunk_size: "2000" }),
     decoder: new InfluxqlDecoder(),
@@ -68,6 +72,8 @@ export function prepare(text, database, range) {
     usesRange: substitution.replaced.some(({ token }) => token.text === "$timeFilter"),
     change: statements.length > 0 ? { statements, path: "query" } : undefined,
   };
+  // EXPLAIN never makes a change: the router rejects the statement.
+  return statement !== text || (view === "plan" && !query.change) ? { ...explained(query), change: undefined } : query;
 }
 
 /**

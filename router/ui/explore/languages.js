@@ -31,7 +31,7 @@ import * as sql from "./sql.js";
  * @property {Record<"variable" | "keyword" | "function", string[]>} WORDS
  * @property {(name: string, kind: string) => string} quote Writes a name of a kind such as `tag` or `value`.
  * @property {(column: SchemaColumn, groupBy?: string) => string} columnQuery
- * @property {(text: string, database: string, range: TimeRange) => QueryRequest} prepare
+ * @property {(text: string, database: string, range: TimeRange, view?: string) => QueryRequest} prepare
  */
 
 /** @type {Record<string, QueryLanguage>} */

@@ -3,12 +3,28 @@
 import { LANGUAGES } from "./languages.js";
 import { resolveRange } from "./time.js";
 
-/** @typedef {Record<"db" | "lang" | "q" | "view" | "from" | "to" | "tz", string>} ExploreState */
+/** @typedef {Record<"db" | "lang" | QueryKey | "view" | "style" | "from" | "to" | "step" | "tz" | "refresh", string>} ExploreState */
+/** @typedef {"q" | "q2" | "q3" | "q4"} QueryKey */
+
+/** @type {QueryKey[]} */
+export const QUERY_KEYS = ["q", "q2", "q3", "q4"];
+export const VIEWS = { chart: "Chart", table: "Table", plan: "Explain" };
+export const STYLES = { lines: "Lines", points: "Points", bars: "Bars", stacks: "Stacked", heatmap: "Heat map" };
+export const REFRESH_INTERVALS = ["1s", "5s", "30s", "5m"];
 
 /** @type {ExploreState} */
-const DEFAULTS = { db: "", lang: "influxql", q: "", view: "chart", from: "now-1h", to: "now", tz: "utc" };
+const DEFAULTS = {
+  ...{ db: "", lang: "influxql", q: "", q2: "", q3: "", q4: "", view: "chart", style: "" },
+  ...{ from: "now-1h", to: "now", step: "", tz: "utc", refresh: "" },
+};
 /** @type {Record<string, string[] | undefined>} */
-const CHOICES = { lang: Object.keys(LANGUAGES), view: ["chart", "table"], tz: ["utc", "local"] };
+const CHOICES = {
+  lang: Object.keys(LANGUAGES),
+  view: Object.keys(VIEWS),
+  style: Object.keys(STYLES),
+  tz: ["utc", "local"],
+  refresh: REFRESH_INTERVALS,
+};
 
 /**
  * Reads a link. A parameter that cannot be used is named in `problems`, and has its default in `state`.
@@ -27,18 +43,18 @@ export function parseLink(parameters, nowMs) {
     else Object.assign(state, { [name]: value });
   }
   // A textarea does the same, and the positions of errors must agree with its text.
-  state.q = state.q.replace(/\r\n?/g, "\n");
+  Object.assign(state, withQueries(queriesOf(state).map((q) => q.replace(/\r\n?/g, "\n"))));
   try {
     resolveRange(state, nowMs);
   } catch (error) {
     problems.push(/** @type {Error} */ (error).message);
-    Object.assign(state, { from: DEFAULTS.from, to: DEFAULTS.to });
+    Object.assign(state, { from: DEFAULTS.from, to: DEFAULTS.to, step: DEFAULTS.step });
   }
   return { state, problems };
 }
 
 /**
- * @param {ExploreState} state
+ * @param {Partial<ExploreState>} state
  * @returns {string} The fragment of the URL.
  */
 export function formatLink(state) {
@@ -52,5 +68,31 @@ export function formatLink(state) {
  * @returns {boolean} True if they differ at most in how the result is shown.
  */
 export function isSameQuery(a, b) {
-  return a.db === b.db && a.lang === b.lang && a.q === b.q && a.from === b.from && a.to === b.to;
+  // A plan is another request, and so is a table of PromQL.
+  const request = (/** @type {ExploreState} */ state) =>
+    formatLink({
+      ...state,
+      style: "",
+      tz: "",
+      refresh: "",
+      view: state.view === "plan" || state.lang === "promql" ? state.view : "",
+    });
+  return request(a) === request(b);
+}
+
+/**
+ * @param {ExploreState} state
+ * @returns {string[]} The queries that are not empty.
+ */
+export function queriesOf(state) {
+  return QUERY_KEYS.map((key) => state[key]).filter((q) => q.trim());
+}
+
+/**
+ * @param {string[]} queries
+ * @returns {Record<QueryKey, string>}
+ */
+export function withQueries(queries) {
+  const [q = "", q2 = "", q3 = "", q4 = ""] = queries.filter((text) => text.trim());
+  return { q, q2, q3, q4 };
 }

@@ -1,6 +1,7 @@
 // PromQL as a `QueryLanguage`: its words, its requests, and its answers in Prometheus' JSON.
 
 import { parseExact, parsePrefix } from "./json.js";
+import { explained } from "./plan.js";
 import { emptyResult, parseFloatCell } from "./result.js";
 import { DOUBLE_QUOTED, quoted, SINGLE_QUOTED, substitute, tokenize, tokenPattern } from "./syntax.js";
 import { toRfc3339 } from "./time.js";
@@ -51,7 +52,8 @@ export function metricName({ measurement, name }) {
 export function columnQuery(column, groupBy) {
   const metric = metricName(column);
   const selector = quote(metric, "metric");
-  const by = groupBy ? ` by (${quote(groupBy, "tag")}) ` : "";
+  const label = metric.endsWith("_bucket") ? "le" : groupBy;
+  const by = label ? ` by (${quote(label, "tag")}) ` : "";
   if (column.type === "boolean") return selector;
   const isCounter = column.name === "value" && /_(total|count|sum|bucket)$/.test(metric);
   return isCounter ? `sum${by}(rate(${selector}[5m]))` : `avg${by}(${selector})`;
@@ -61,29 +63,41 @@ export function columnQuery(column, groupBy) {
  * @param {string} text
  * @param {string} database
  * @param {TimeRange} range
+ * @param {string} [view] A table has one row for each series, with its value at the end of the range.
  * @returns {QueryRequest}
  */
-export function prepare(text, database, { startMs, endMs, windowMs }) {
+export function prepare(text, database, { startMs, endMs, windowMs }, view) {
   const substitution = substitute(text, TOKENS, { $__interval: `${windowMs}ms`, $__range: `${endMs - startMs}ms` });
   // Only an instant query can return the raw samples of a range selector, such as `up[5m]`.
-  const isInstant = tokenize(text, TOKENS).findLast((token) => [")", "]"].includes(token.text))?.text === "]";
+  const isRaw = tokenize(text, TOKENS).findLast((token) => [")", "]"].includes(token.text))?.text === "]";
+  const isInstant = isRaw || view === "table";
   const query = substitution.text;
   const end = toRfc3339(endMs);
   // The last step falls on the end, so that it has the newest sample.
   const start = toRfc3339(startMs + ((endMs - startMs) % windowMs));
   const prefix = database && `prometheus/${encodeURIComponent(database)}/`;
-  return {
+  const request = {
     path: `${prefix}api/v1/${isInstant ? "query" : "query_range"}`,
     body: new URLSearchParams(isInstant ? { query, time: end } : { query, start, end, step: `${windowMs}ms` }),
     decoder: new PromqlDecoder(isInstant ? undefined : windowMs),
     substitution,
-    usesRange: !isInstant,
+    usesRange: !isRaw,
   };
+  return view === "plan" ? explained(request) : request;
 }
 
-const HISTOGRAMS_HIDDEN = "Native histograms are not shown. Apply histogram_quantile or histogram_count to them.";
+/** @typedef {{count: string, sum: string, buckets?: [rule: number, lower: string, upper: string, count: string][]}} NativeHistogram */
 
-/** Decodes a matrix. */
+/**
+ * @typedef {object} PromqlSeries
+ * @property {Record<string, string>} metric
+ * @property {[number, string]} [value]
+ * @property {[number, string][]} [values]
+ * @property {[number, NativeHistogram]} [histogram]
+ * @property {[number, NativeHistogram][]} [histograms]
+ */
+
+/** Decodes a matrix into a series for each of its own, and any other result into one table. */
 class PromqlDecoder {
   result = emptyResult();
   #text = "";
@@ -105,23 +119,59 @@ class PromqlDecoder {
     const answer = whole ?? parsePrefix(this.#text, '"],[', '"]]}]}}') ?? parsePrefix(this.#text, "]]},{", "]]}]}}");
     this.#text = "";
     this.result.warnings.push(...(answer?.warnings ?? []), ...(answer?.infos ?? []));
-    const all = answer?.data?.result ?? [];
-    const hasHistograms = all.some((/** @type {object} */ series) => "histograms" in series);
-    if (hasHistograms) this.result.warnings.push(HISTOGRAMS_HIDDEN);
-    for (const series of all) if ("values" in series) this.#addSeries(series);
+    const { resultType, result = [] } = answer?.data ?? {};
+    if (resultType === "matrix") for (const series of result) this.#addSeries(series);
+    else if (resultType === "vector") this.#addTable(result);
+    else if (resultType === "scalar") this.#addTable([{ metric: {}, value: result }]);
+    else if (resultType)
+      this.result.series.push({ columns: ["value"], rows: [[result[1]]], key: [], timeColumns: [], labels: [] });
     return whole !== undefined;
   }
 
-  /** @param {{metric: Record<string, string>, values: [number, string][]}} series */
-  #addSeries({ metric: { __name__: name = "", ...labels }, values }) {
+  /** @param {PromqlSeries} series */
+  #addSeries({ metric: { __name__: name = "", ...labels }, values, histograms }) {
     const pairs = Object.entries(labels).map(([label, value]) => `${quote(label, "tag")}=${quoted(value)}`);
-    this.result.series.push({
-      columns: ["time", "value", "series"],
-      rows: values.map(([seconds, value]) => [toRfc3339(Math.round(seconds * 1000)), parseFloatCell(value)]),
+    const shared = {
       key: [`${name}{${pairs.join(", ")}}`],
       timeColumns: [0],
       labels: [name, ...pairs],
       stepMs: this.#stepMs,
-    });
+    };
+    if (values) {
+      const rows = values.map(([seconds, value]) => [toRfc3339(toMs(seconds)), parseFloatCell(value)]);
+      this.result.series.push({ ...shared, columns: ["time", "value", "series"], rows });
+    }
+    if (histograms) {
+      const rows = histograms.map(([seconds, { count, sum }]) => [
+        toRfc3339(toMs(seconds)),
+        ...[count, sum].map(parseFloatCell),
+      ]);
+      const buckets = histograms.flatMap(([seconds, histogram]) =>
+        (histogram.buckets ?? []).map(
+          ([, , upper, count]) =>
+            /** @type {[number, number, number]} */ ([parseFloatCell(upper), toMs(seconds), parseFloatCell(count)]),
+        ),
+      );
+      this.result.series.push({ ...shared, columns: ["time", "count", "sum", "series"], rows, buckets });
+    }
   }
+
+  /** @param {PromqlSeries[]} all */
+  #addTable(all) {
+    const labels = [...new Set(all.flatMap(({ metric }) => Object.keys(metric)))].sort();
+    const rows = all.map(({ metric, value, histogram }) => [
+      ...labels.map((label) => (Object.hasOwn(metric, label) ? metric[label] : "")),
+      value ? parseFloatCell(value[1]) : `count ${histogram?.[1].count}, sum ${histogram?.[1].sum}`,
+    ]);
+    if (rows.length > 0)
+      this.result.series.push({ columns: [...labels, "value"], rows, key: [], timeColumns: [], labels: [] });
+  }
+}
+
+/**
+ * @param {number} seconds
+ * @returns {number}
+ */
+function toMs(seconds) {
+  return Math.round(seconds * 1000);
 }

@@ -1,5 +1,6 @@
 // The result of a query in any language, and its forms as tables and as the lines of a chart.
 
+import { valueExtent } from "../chart/series.js";
 import { inZone } from "./time.js";
 
 /** @typedef {string | number | bigint | boolean | null} ResultCell */
@@ -12,9 +13,10 @@ import { inZone } from "./time.js";
  * @property {number[]} timeColumns These hold RFC 3339 in UTC. The first is the axis of a chart.
  * @property {string[]} labels Parts of the name in a legend.
  * @property {number} [stepMs] The distance between rows, if that is fixed.
+ * @property {[upperBound: number, timeMs: number, count: number][]} [buckets] Those of native histograms.
  */
 
-/** @typedef {{series: ResultSeries[], warnings: string[], error: string}} QueryResult */
+/** @typedef {{series: ResultSeries[], warnings: string[], error: string, plan?: string}} QueryResult */
 
 /**
  * Decodes an answer as it arrives. `finish` keeps the whole rows of a cut-off answer, and returns false for one.
@@ -28,6 +30,8 @@ export const NUMERIC_TYPES = ["float", "integer", "unsigned"];
 export const LINES_MAX = 100;
 /** A pause breaks a line if it is this many times as long as the distances before and after it. */
 const GAP_FACTOR = 10;
+/** With more rows than the chart has pixels, a line that jumps up and down is a block of stripes. */
+const ZIGZAG_ROWS_MIN = 1000;
 
 /** @returns {QueryResult} */
 export function emptyResult() {
@@ -102,6 +106,21 @@ export function toLines(all) {
     return { label: labels[index], times: axis.times, values: axis.rows.map((row) => row && drawnValue(row[column])) };
   });
   return { lines, total: found.length };
+}
+
+/**
+ * True if a line would jump between the values of several series, as that of a query without GROUP BY does.
+ * @param {import("../chart/series.js").Samples} line
+ * @returns {boolean}
+ */
+export function mixesSeries({ times, values }) {
+  const repeated = times.filter((time, index) => time === times[index - 1]).length;
+  if (repeated > times.length / 10) return true;
+  const [min, max] = valueExtent([{ times, values }]) ?? [0, 0];
+  const jumps = values.filter(
+    (value, index) => Math.abs((value ?? NaN) - (values[index - 1] ?? NaN)) > (max - min) / 5,
+  );
+  return times.length > ZIGZAG_ROWS_MIN && jumps.length > times.length / 4;
 }
 
 /**

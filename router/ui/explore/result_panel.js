@@ -1,10 +1,13 @@
-// Shows a result as a chart or a table, with its errors and what is left out, and downloads it as CSV.
+// Shows a result as a chart, a table or a plan, with its errors and what is left out, and downloads it as CSV.
 
 import { LineChart } from "../chart.js";
 import { element, notice } from "../dom.js";
 import { counted, formatCount } from "../format.js";
+import { segments, select } from "../forms.js";
 import { csvParts } from "./csv.js";
-import { countRows, toLines } from "./result.js";
+import { isHistogram, toHeatRows } from "./heat_map.js";
+import { STYLES, VIEWS } from "./link.js";
+import { countRows, mixesSeries, toLines } from "./result.js";
 import { pagedTable } from "./table.js";
 import { toRfc3339 } from "./time.js";
 
@@ -18,6 +21,8 @@ import { toRfc3339 } from "./time.js";
  */
 
 const DOWNLOAD_LIFETIME_MS = 60_000;
+const MIXED_HINT =
+  "These rows seem to come from several series, so they are drawn as points. Group by a tag to get a line for each.";
 
 export class ResultPanel {
   #summary = element("span", { class: "muted", role: "status" });
@@ -30,29 +35,36 @@ export class ResultPanel {
   #chart = null;
   /** @type {{whole: TimeRange, from: string, to: string} | null} */
   #zoom = null;
+  #style = select("Chart style", [["", "Automatic"], ...Object.entries(STYLES)]);
+  #drawnStyle = "";
   #isChart = true;
   #isUtc = true;
-  #viewButtons;
+  #views;
   #onChange;
 
   /** @param {(change: Partial<ExploreState>) => void} onChange */
   constructor(onChange) {
     this.#onChange = onChange;
-    this.#viewButtons = Object.entries({ chart: "Chart", table: "Table" }).map(([view, name]) =>
-      element("button", { value: view, onclick: () => onChange({ view }) }, name),
-    );
-    const views = element("div", { class: "segments" }, this.#viewButtons);
-    const header = element("header", { class: "row" }, views, this.#summary, this.#download);
+    this.#views = segments("View", VIEWS, (view) => onChange({ view }));
+    this.#style.addEventListener("change", () => onChange({ style: this.#style.value }));
+    const header = element("header", { class: "row" }, this.#views.root, this.#summary, this.#style, this.#download);
     this.root = element("section", { class: "card result", "aria-label": "Result" }, header, this.#notices, this.#body);
   }
 
   /** @param {ExploreState} state */
-  showAs({ view, tz }) {
-    for (const button of this.#viewButtons) button.ariaPressed = String(button.value === view);
-    if (this.#isChart === (view === "chart") && this.#isUtc === (tz === "utc")) return;
+  showAs({ view, tz, style }) {
+    this.#views.show(view);
+    this.#style.hidden = view !== "chart";
+    if (this.#isChart === (view === "chart") && this.#isUtc === (tz === "utc") && this.#drawnStyle === style) return;
     this.#isChart = view === "chart";
     this.#isUtc = tz === "utc";
+    this.#style.value = this.#drawnStyle = style;
     this.#render();
+  }
+
+  /** @returns {boolean} True while the user reads a table or a plan, whose place a refresh would lose. */
+  get isInUse() {
+    return !this.#chart && this.#body.contains(document.activeElement);
   }
 
   /** Dims the last result until the next one comes. */
@@ -87,11 +99,12 @@ export class ResultPanel {
 
   #render() {
     if (!this.#result) return;
-    const { series, warnings, error, empty, range } = this.#result;
+    const { series, warnings, error, empty, range, plan } = this.#result;
     this.#notices.replaceChildren(...warnings.map((warning) => notice("warning", warning)));
     if (error) this.#notices.prepend(notice("danger", error));
     const { lines, total } = toLines(this.#isChart ? series : []);
-    if (total > lines.length) {
+    const style = this.#styleFor(series, lines);
+    if (total > lines.length && style !== "heatmap") {
       const text = `Showing ${lines.length} of ${formatCount(total)} series. The table and the CSV have the others.`;
       this.#notices.append(notice("warning", text));
     }
@@ -101,13 +114,29 @@ export class ResultPanel {
     // A zoom into a gap keeps the chart, which has the button that leads back.
     if (total > 0 || (this.#isChart && isZoomed && !hasRows)) {
       this.#chart ??= this.#createChart();
-      this.#chart.draw({ series: lines, utc: this.#isUtc, range: range && [range.startMs, range.endMs] });
+      const drawn = style === "heatmap" ? toHeatRows(series) : lines;
+      this.#chart.draw({ series: drawn, utc: this.#isUtc, range: range && [range.startMs, range.endMs], style });
       return;
     }
     this.destroyChart();
+    if (plan) return this.#body.replaceChildren(element("pre", { class: "plan", tabindex: 0 }, plan));
     if (!hasRows) return this.#body.replaceChildren(error || warnings.length > 0 ? "" : empty);
-    if (this.#isChart) this.#notices.append(notice("", "This result has no numbers over time, so it is a table."));
+    if (this.#isChart)
+      this.#notices.append(notice("", "This result has no numbers over time, so it is shown as a table."));
     this.#body.replaceChildren(pagedTable(series, this.#isUtc));
+  }
+
+  /**
+   * @param {import("./result.js").ResultSeries[]} series
+   * @param {import("../chart/series.js").ChartSeries[]} lines
+   * @returns {import("../chart/shapes.js").ChartStyle}
+   */
+  #styleFor(series, lines) {
+    if (this.#drawnStyle) return /** @type {keyof typeof STYLES} */ (this.#drawnStyle);
+    if (isHistogram(series)) return "heatmap";
+    if (!lines.some(mixesSeries)) return "lines";
+    this.#notices.append(notice("", MIXED_HINT));
+    return "points";
   }
 
   /** @returns {LineChart} */

@@ -89,12 +89,22 @@ export class SchemaCache {
   }
 
   /**
-   * @param {SchemaColumn} field
-   * @returns {Promise<number>} The time of the newest value, or NaN.
+   * Finds the time in which there are rows of the measurements that a query names, or else of any measurement.
+   * @param {string} database
+   * @param {string[]} words The words and quoted names of the query.
+   * @returns {Promise<[number, number] | undefined>} The first and the last time, unless there are no rows.
    */
-  async newestMs({ database, measurement, name }) {
-    const listing = await this.#fetch(database, `SELECT last(${quote(name)}) FROM ${quote(measurement)}`);
-    return Date.parse(columnOf(listing, "time")[0]);
+  async extent(database, words) {
+    const all = await this.measurements(database);
+    const exact = all.filter((name) => words.includes(name));
+    // PromQL knows a field as MEASUREMENT_FIELD.
+    const named = exact.length > 0 ? exact : all.filter((name) => words.some((word) => word.startsWith(`${name}_`)));
+    const from = named.length > 0 ? named.map((name) => quote(name)).join(", ") : "/.*/";
+    const ends = ["ASC", "DESC"].map((order) => `SELECT * FROM ${from} ORDER BY time ${order} LIMIT 1`);
+    const times = columnOf(await this.#fetch(database, ends.join("; ")), "time")
+      .map(Date.parse)
+      .sort((a, b) => a - b);
+    return times.length > 0 ? [times[0], times[times.length - 1]] : undefined;
   }
 
   /**

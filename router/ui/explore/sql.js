@@ -59,20 +59,27 @@ export function columnQuery({ measurement, name, type }, groupBy) {
  * @param {string} text
  * @param {string} database
  * @param {TimeRange} range
+ * @param {string} [view]
  * @returns {QueryRequest}
  */
-export function prepare(text, database, { startMs, endMs, windowMs }) {
+export function prepare(text, database, { startMs, endMs, windowMs }, view) {
   const substitution = substitute(text, TOKENS, {
     $timeFilter: `(time >= '${toRfc3339(startMs)}' AND time < '${toRfc3339(endMs)}')`,
     $__interval: `INTERVAL '${windowMs} milliseconds'`,
   });
   const first = tokenize(text, TOKENS).find(({ kind }) => kind !== "comment");
   const isChange = /^(delete|insert|kill)$/i.test(first?.text ?? "");
+  const isExplain = /^explain$/i.test(first?.text ?? "");
+  const isPlan = isExplain || (view === "plan" && !isChange);
+  if (isPlan && !isExplain) {
+    substitution.text = `EXPLAIN ${substitution.text}`;
+    substitution.replaced.unshift({ token: { kind: "word", text: "", start: 0, end: 0 }, value: "EXPLAIN " });
+  }
   const json = JSON.stringify({ db: database, q: substitution.text, format: "jsonl" });
   return {
     path: "api/v3/query_sql?read_only=true",
     body: new Blob([json], { type: "application/json" }),
-    decoder: new SqlDecoder(),
+    decoder: new SqlDecoder(isPlan),
     substitution,
     usesRange: substitution.replaced.some(({ token }) => token.text === "$timeFilter"),
     change: isChange ? { statements: [substitution.text.trim()], path: "api/v3/query_sql" } : undefined,
@@ -87,6 +94,12 @@ class SqlDecoder {
   #columns = [];
   /** @type {ResultCell[][]} */
   #rows = [];
+  #isPlan;
+
+  /** @param {boolean} isPlan */
+  constructor(isPlan) {
+    this.#isPlan = isPlan;
+  }
 
   /** @param {string} text */
   push(text) {
@@ -101,7 +114,8 @@ class SqlDecoder {
 
   /** @returns {boolean} */
   finish() {
-    this.result.series = toSeries(this.#columns, this.#rows);
+    if (this.#isPlan) this.result.plan = this.#rows.map((row) => row.at(-1)).join("\n");
+    else this.result.series = toSeries(this.#columns, this.#rows);
     return this.#line === "";
   }
 

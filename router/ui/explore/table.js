@@ -51,7 +51,10 @@ function renderTable({ columns, rows }) {
   const body = rows.map((row) => element("tr", {}, ...styles.map((style, index) => renderCell(row[index], style))));
   const table = element("table", {}, element("thead", {}, element("tr", {}, head)), element("tbody", {}, body));
   if (columns.length <= COLUMNS_MAX) return [table];
-  return [notice("warning", `Showing ${COLUMNS_MAX} of ${counted(columns.length, "column")}. The CSV has all.`), table];
+  return [
+    notice("warning", `Showing ${COLUMNS_MAX} of ${counted(columns.length, "column")}. The CSV has all of them.`),
+    table,
+  ];
 }
 
 /**

@@ -9,18 +9,39 @@ const WINDOWS_PER_RANGE_MAX = 360;
 /** A timestamp is a signed 64-bit count of nanoseconds. */
 const TIME_MS_MAX = 2 ** 63 / 1e6;
 
+/** The value of `from` that stands for the time in which there is data. */
+export const ALL_TIME = "all";
+
 /**
- * @param {{from: string, to: string}} bounds Each is `now`, such as `now-1h`, or a time in RFC 3339.
+ * @param {{from: string, to: string, step?: string}} bounds Each is `now`, such as `now-1h`, or a time in RFC 3339.
  * @param {number} nowMs
+ * @param {[number, number]} [extent] The first and last time with data. Without it, all time is the last hour.
  * @returns {TimeRange}
  */
-export function resolveRange({ from, to }, nowMs) {
-  const startMs = parseBound(from, nowMs);
-  const endMs = parseBound(to, nowMs);
+export function resolveRange({ from, to, step }, nowMs, extent = [nowMs - UNITS_MS.h, nowMs - 1]) {
+  const marginMs = extent[0] === extent[1] ? UNITS_MS.h / 2 : 0;
+  const startMs = from === ALL_TIME ? extent[0] - marginMs : parseBound(from, nowMs);
+  const endMs = from === ALL_TIME && to === "now" ? extent[1] + (marginMs || 1) : parseBound(to, nowMs);
   if (startMs >= endMs) throw new Error(`The range must start before it ends, but goes from ${from} to ${to}.`);
+  if (step && !(parseDuration(step) > 0)) throw new Error(`Invalid step "${step}": use a duration such as 30s or 5m.`);
   const shortestMs = (endMs - startMs) / WINDOWS_PER_RANGE_MAX;
-  const windowMs = WINDOWS.map(parseDuration).find((ms) => ms >= shortestMs);
+  const windowMs = step ? parseDuration(step) : WINDOWS.map(parseDuration).find((ms) => ms >= shortestMs);
   return { from, to, startMs, endMs, windowMs: windowMs ?? Math.ceil(shortestMs / UNITS_MS.d) * UNITS_MS.d };
+}
+
+/**
+ * Moves both ends of a range by shares of its length. A range that ends now goes on doing so when it is widened.
+ * @param {TimeRange} range
+ * @param {[start: number, end: number]} shares
+ * @returns {{from: string, to: string}}
+ */
+export function moveRange({ from, to, startMs, endMs }, [start, end]) {
+  const relative = /^now-(\d+)(\D+)$/.exec(from);
+  const inBounds = (/** @type {number} */ ms) =>
+    toRfc3339(Math.round(Math.max(1 - TIME_MS_MAX, Math.min(ms, TIME_MS_MAX - 1))));
+  const isWidened = start < 0 && end > 0 && 2 * startMs - endMs > -TIME_MS_MAX;
+  if (relative && to === "now" && isWidened) return { from: `now-${2 * Number(relative[1])}${relative[2]}`, to };
+  return { from: inBounds(startMs + start * (endMs - startMs)), to: inBounds(endMs + end * (endMs - startMs)) };
 }
 
 /**
@@ -57,14 +78,14 @@ function parseBound(bound, nowMs) {
   else if (bound.startsWith("now-")) ms = nowMs - parseDuration(bound.slice("now-".length));
   else if (/^\d{4}-\d\d-\d\dT.+(Z|[+-]\d\d:\d\d)$/.test(bound)) ms = Date.parse(bound);
   if (Math.abs(ms) < TIME_MS_MAX) return ms;
-  throw new Error(`"${bound}" is no time from 1678 to 2261, such as now-1h or 2026-01-01T00:00:00Z.`);
+  throw new Error(`Invalid time "${bound}": use one from 1678 to 2261, such as now-1h or 2026-01-01T00:00:00Z.`);
 }
 
 /**
  * @param {string} duration Such as `5m`.
  * @returns {number} Milliseconds, or NaN.
  */
-function parseDuration(duration) {
+export function parseDuration(duration) {
   const [, count, unit] = /^(\d+)(ms|[smhdw])$/.exec(duration) ?? [];
   return Number(count) * UNITS_MS[unit];
 }

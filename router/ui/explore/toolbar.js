@@ -1,9 +1,11 @@
-// The controls above the editor: database, language, time range and time zone.
+// The controls above the editor: database, language, time range, step, time zone and refresh.
 
 import { messageOf } from "../api.js";
 import { element } from "../dom.js";
+import { labelled, select, textInput } from "../forms.js";
 import { LANGUAGES } from "./languages.js";
-import { inZone, resolveRange, toRfc3339 } from "./time.js";
+import { REFRESH_INTERVALS } from "./link.js";
+import { ALL_TIME, inZone, moveRange, resolveRange, toRfc3339 } from "./time.js";
 
 /** @import { ExploreState } from "./link.js" */
 
@@ -16,8 +18,16 @@ const RANGES = {
   "now-7d": "Last 7 days",
   "now-30d": "Last 30 days",
   "now-365d": "Last year",
+  [ALL_TIME]: "All time",
   custom: "Custom",
 };
+
+/** @type {[name: string, sign: string, shares: [number, number]][]} */
+const MOVES = [
+  ["Earlier", "‹", [-0.5, -0.5]],
+  ["Zoom out", "−", [-0.5, 0.5]],
+  ["Later", "›", [0.5, 0.5]],
+];
 
 export class QueryToolbar {
   #database = select("Database", []);
@@ -27,6 +37,14 @@ export class QueryToolbar {
   );
   #range = select("Time range", Object.entries(RANGES));
   #zone = select("Time zone", Object.entries({ utc: "UTC", local: "Local" }));
+  #step = textInput("Step", {
+    placeholder: "auto",
+    size: 5,
+    pattern: "0*[1-9]\\d*(ms|[smhdw])",
+    title: "A duration such as 30s or 5m.",
+  });
+  #refresh = select("Auto-refresh", [["", "Off"], ...REFRESH_INTERVALS.map((every) => [every, every])]);
+  #shown = resolveRange({ from: "now-1h", to: "now" }, Date.now());
   #from = element("input", { type: "datetime-local", step: "any", required: true, "aria-label": "From" });
   #to = element("input", { type: "datetime-local", step: "any", required: true, "aria-label": "To" });
   #custom = element("form", { class: "row end" }, [this.#from, this.#to].map(labelled), element("button", {}, "Apply"));
@@ -38,6 +56,8 @@ export class QueryToolbar {
     this.#database.addEventListener("change", () => onChange({ db: this.#database.value }));
     this.#language.addEventListener("change", () => onChange({ lang: this.#language.value }));
     this.#zone.addEventListener("change", () => onChange({ tz: this.#zone.value }));
+    this.#refresh.addEventListener("change", () => onChange({ refresh: this.#refresh.value }));
+    this.#step.addEventListener("change", () => this.#step.reportValidity() && onChange({ step: this.#step.value }));
     this.#range.addEventListener("change", () => {
       if (this.#range.value === "custom") this.#custom.hidden = false;
       else onChange({ from: this.#range.value, to: "now" });
@@ -47,8 +67,19 @@ export class QueryToolbar {
       event.preventDefault();
       this.#applyCustomRange();
     });
-    const controls = [this.#database, this.#language, this.#range, this.#zone].map(labelled);
-    this.root = element("div", { class: "row query-toolbar" }, controls, this.#custom);
+    const moves = MOVES.map(([name, sign, shares]) =>
+      element(
+        "button",
+        { "aria-label": name, title: name, onclick: () => onChange(moveRange(this.#shown, shares)) },
+        sign,
+      ),
+    );
+    const [source, timing] = [
+      [this.#database, this.#language],
+      [this.#step, this.#zone, this.#refresh],
+    ].map((controls) => controls.map(labelled));
+    const range = [labelled(this.#range), element("div", { class: "segments" }, moves)];
+    this.root = element("div", { class: "row query-toolbar" }, source, range, timing, this.#custom);
   }
 
   /** @param {ExploreState} state */
@@ -57,12 +88,20 @@ export class QueryToolbar {
     this.showDatabases(listed, state.db);
     this.#language.value = state.lang;
     this.#zone.value = state.tz;
-    const isPreset = state.to === "now" && state.from in RANGES;
+    const isPreset = state.to === "now" && Object.hasOwn(RANGES, state.from);
     this.#range.value = isPreset ? state.from : "custom";
     this.#custom.hidden = isPreset;
-    const { startMs, endMs } = resolveRange(state, Math.ceil(Date.now() / 1000) * 1000);
-    [this.#from.value, this.#to.value] = [startMs, endMs].map((ms) =>
-      inZone(toRfc3339(ms), state.tz === "utc").replace(/Z$|[+-]\d\d:\d\d$/, ""),
+    this.#step.value = state.step;
+    this.#refresh.value = state.refresh;
+    this.showRange(resolveRange(state, Math.ceil(Date.now() / 1000) * 1000));
+  }
+
+  /** @param {import("./time.js").TimeRange} range The times for which the chosen range stands. */
+  showRange(range) {
+    this.#shown = range;
+    if (this.#custom.contains(document.activeElement)) return;
+    [this.#from.value, this.#to.value] = [range.startMs, range.endMs].map((ms) =>
+      inZone(toRfc3339(ms), this.#zone.value === "utc").replace(/Z$|[+-]\d\d:\d\d$/, ""),
     );
     this.#to.setCustomValidity("");
   }
@@ -88,21 +127,4 @@ export class QueryToolbar {
       this.#to.reportValidity();
     }
   }
-}
-
-/**
- * @param {string} label
- * @param {string[][]} choices Values with their texts.
- * @returns {HTMLSelectElement}
- */
-function select(label, choices) {
-  return element("select", { "aria-label": label }, ...choices.map(([value, text]) => new Option(text, value)));
-}
-
-/**
- * @param {HTMLElement} control
- * @returns {HTMLElement}
- */
-function labelled(control) {
-  return element("label", {}, element("small", {}, control.ariaLabel), control);
 }

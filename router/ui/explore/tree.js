@@ -31,8 +31,8 @@ export class SchemaTree {
       timer = window.setTimeout(() => this.show(this.#database), SEARCH_DELAY_MS);
     });
     const refresh = element("button", { class: "quiet", onclick: onRefresh }, "Refresh");
-    const header = element("header", { class: "row spread" }, element("h2", {}, "Schema"), refresh, this.#search);
-    this.root = element("aside", { class: "card schema", "aria-label": "Schema" }, header, this.#body);
+    const header = element("header", { class: "row" }, this.#search, refresh);
+    this.root = element("div", { class: "schema" }, header, this.#body);
   }
 
   /** @param {string} database The database or policy to open, or an empty string for the first. */
@@ -55,7 +55,7 @@ export class SchemaTree {
     const current = this.#database.split("/")[0] || names[0];
     const found = names.filter((name) => contains(name, search));
     const ordered = [...new Set([...found, ...names])];
-    return pagedList(ordered, "No databases yet. Run CREATE DATABASE to make one.", (name, index) => {
+    return pagedList(ordered, "No databases yet. Import a file, or run CREATE DATABASE.", (name, index) => {
       const isOpen = name === current || (search !== "" && index < OPENED_MAX);
       return branch(name, "database", isOpen, () => this.#policies(name, search));
     });

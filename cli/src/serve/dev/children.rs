@@ -45,13 +45,13 @@ impl Children {
     pub(super) fn new(
         env: &Env,
         log: &LogArgs,
-        audit_log: Option<&Path>,
+        audit_log: &Path,
         (of_nodes, of_router): (Vec<String>, Vec<String>),
     ) -> Result<Self, Failure> {
         let binary = std::env::current_exe();
         let binary =
             binary.map_err(|error| Failure::new(Code::Internal, format!("cannot locate this binary: {error}")))?;
-        let log = log.arguments().chain(audit_log.map(|file| format!("--audit-log={}", file.display()))).collect();
+        let log = log.arguments().chain([format!("--audit-log={}", audit_log.display())]).collect();
         Ok(Self {
             env: env.clone(),
             binary,

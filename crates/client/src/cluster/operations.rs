@@ -98,6 +98,6 @@ pub fn process_report(telemetry: &Telemetry, live: &LiveSettings, metrics: Strin
         overrides: live.overrides().iter().map(|one| named(one.key.name(), &one.value)).collect(),
         metrics,
         log: telemetry.log.iter().flat_map(|log| log.recent()).map(line).collect(),
-        queries: Vec::new(),
+        ..<_>::default()
     }
 }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use meridian_env::Instant;
 use meridian_tabular::{AmbiguousTime, FlagChoice, ImportOptions};
+use serde_json::json;
 
 use super::check::{CheckedTables, ImportInputs, ImportRefusal};
+use super::uploaded::print_event;
 use crate::failure::CliError;
 
 /// Most commands that are printed, and most choices that are tried for each further doubt.
@@ -33,6 +35,17 @@ pub(super) fn with_commands(
     };
     help.extend(solutions.iter().map(|flags| format!("\n  {}", command(arguments, flags))));
     CliError::with_help(failure, help)
+}
+
+/// Returns the error of a refusal, and prints the options that would load an upload as an event.
+pub(super) fn with_event(inputs: ImportInputs<'_>, options: &ImportOptions, refusal: ImportRefusal) -> CliError {
+    let option = |flag: &FlagChoice| {
+        let (name, value) = flag.spelling();
+        json!({"name": name.trim_start_matches('-').replace('-', "_"), "value": value, "adds": flag.is_additive()})
+    };
+    let solutions = solve(inputs, options, &refusal.choices, &[], inputs.env.clock.now() + TRIALS_MAX);
+    let choices = Vec::from_iter(solutions.iter().map(|flags| Vec::from_iter(flags.iter().map(option))));
+    print_event("choices", &choices).err().unwrap_or(refusal.error)
 }
 
 /// Returns the flags that each choice needs in all, after those that are `chosen`. Ways that lose rows come last.

@@ -59,7 +59,7 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
     let routes = plan.routing.describe();
     let env = server.env.clone();
     let report = meridian_env::run(&*server.env.work, Class::Scan, move || report.read(&env, plan, &stored)).await?;
-    output::print(if args.json { output::json_line(&report) } else { report.text(&routes) })?;
+    if args.json { args.print_json("preview", &report) } else { output::print(report.text(&routes)) }?;
     if let Some(refusal) = report.refusal {
         return Err(refusal);
     }

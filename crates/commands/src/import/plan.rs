@@ -31,6 +31,7 @@ pub(super) struct ImportPlan {
     pub(super) precision: Option<Precision>,
     /// Has only the options until the tables are checked.
     pub(super) tables: CheckedTables,
+    is_upload: bool,
 }
 
 /// The refusal of a check, and the rows that have caused it, if they overwrite others.
@@ -60,6 +61,7 @@ impl ImportPlan {
             routing: ExportRouting::new(&survey, args.db.as_deref())?,
             precision: args.precision,
             tables,
+            is_upload: args.is_upload,
         })
     }
 
@@ -70,7 +72,10 @@ impl ImportPlan {
         self.tables = inputs.check(&self.tables.options).map_err(|mut refusal| {
             let arguments = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
             let overwrites = refusal.overwrites.take();
-            (advice::with_commands(inputs, &self.tables.options, refusal, &arguments), overwrites)
+            match self.is_upload {
+                true => (advice::with_event(inputs, &self.tables.options, refusal), overwrites),
+                false => (advice::with_commands(inputs, &self.tables.options, refusal, &arguments), overwrites),
+            }
         })?;
         Ok(())
     }

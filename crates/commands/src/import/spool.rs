@@ -1,10 +1,10 @@
 //! A private temporary file that only grows. It has no name, so it goes with the process. Calls block.
 
-use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 
 use meridian_env::{Env, File, Open, real};
+use meridian_types::{Code, Failure};
 
 use crate::failure::CliError;
 use crate::terminal::input::FileRange;
@@ -17,6 +17,9 @@ pub(super) struct Spool {
 
 impl Spool {
     pub(super) fn create(env: &Env) -> Result<Self, CliError> {
+        if let Some(file) = env.disk.scratch_file() {
+            return Ok(Self { file: file.into(), bytes: 0 });
+        }
         let path = std::env::temp_dir().join(format!("meridian-import-{:016x}", env.rng.u64()));
         real::replace_text(&path, "", 0o600).map_err(failed)?;
         let opened = env.disk.open(&path, Open::Write);
@@ -54,7 +57,11 @@ impl io::Write for Spool {
     }
 }
 
-pub(super) fn failed(error: impl Display) -> CliError {
+pub(super) fn failed(error: io::Error) -> CliError {
+    if error.kind() == io::ErrorKind::FileTooLarge {
+        let help = "split the file, or run `meridian import` on a machine with room for it";
+        return CliError::with_help(Failure::new(Code::OverLimit, error.to_string()), help);
+    }
     let message = format!("cannot use a temporary file in {}: {error}", std::env::temp_dir().display());
     CliError::usage(message, "set TMPDIR to a folder with room for the unpacked input")
 }

@@ -61,12 +61,25 @@ type Sample<'a> = (f64, &'a str);
 
 /// Prints the rows to stdout, and the annotations to stderr.
 pub(super) fn print(json: &[u8], format: Format, zone: &OutputZone) -> Result<(), CliError> {
-    let answer: PromqlAnswer<'_> =
-        serde_json::from_slice(json).map_err(|error| malformed(&format!("cannot be read: {error}")))?;
+    let answer = parse(json)?;
     let rows = write_rows(&answer.data, format, zone, output::print)?;
     answer.warnings.iter().chain(&answer.infos).for_each(|annotation| output::say(annotation));
     output::say(&counted(rows, "row"));
     Ok(())
+}
+
+/// Converts an answer to CSV.
+pub(super) fn to_csv(json: &[u8]) -> Result<Vec<u8>, CliError> {
+    let mut csv = Vec::new();
+    write_rows(&parse(json)?.data, Format::Csv, &OutputZone::UTC, |part| {
+        csv.extend(part);
+        Ok(())
+    })?;
+    Ok(csv)
+}
+
+fn parse(json: &[u8]) -> Result<PromqlAnswer<'_>, CliError> {
+    serde_json::from_slice(json).map_err(|error| malformed(&format!("cannot be read: {error}")))
 }
 
 /// Returns the number of rows.

@@ -21,7 +21,7 @@ const TIME: &str = "time";
 
 /// Format of printed rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub(super) enum Format {
+pub(crate) enum Format {
     /// Human-readable table.
     Table,
     /// One object per line.

@@ -14,46 +14,71 @@ use crate::terminal::output;
 use crate::terminal::table;
 
 /// Runs a query. CSV and JSON may be printed as they arrive, so only the exit code says that they are complete.
-pub(super) async fn run(
+pub(crate) async fn print_answer(
     server: &Server,
     request: v1::AskRequest,
     format: Format,
     zone: &OutputZone,
 ) -> Result<(), CliError> {
-    let (database, explains) = (request.database.clone(), request.explain);
+    let explains = request.explain;
     let has_samples = request.language() == v1::Language::Promql && !explains;
     let is_one_table = request.language() == v1::Language::Sql;
+    let mut text = Vec::new();
+    let mut filter = (format == Format::ExcelCsv && !has_samples && !explains).then(FormulaFilter::default);
+    let mut mark = filter.is_some().then_some(BYTE_ORDER_MARK);
+    let staleness = receive(server, request, |part| {
+        mark.take().map_or(Ok(()), output::print)?;
+        if has_samples || format == Format::Table && !explains {
+            text.extend_from_slice(&part.part);
+            Ok(())
+        } else if let Some(filter) = &mut filter {
+            output::print(filter.push(&part.part, part.end))
+        } else {
+            output::print(&part.part)
+        }
+    });
+    let staleness = staleness.await?;
+    match has_samples {
+        true => promql::print(&text, format, zone)?,
+        false => output::print(tables(&text, is_one_table))?,
+    }
+    say_staleness(staleness);
+    Ok(())
+}
+
+/// Runs a query in any language, and returns its whole answer as CSV.
+pub(crate) async fn answer_as_csv(server: &Server, request: v1::AskRequest) -> Result<Vec<u8>, CliError> {
+    let (has_samples, mut text) = (request.language() == v1::Language::Promql, Vec::new());
+    let collect = |part: &v1::AskReply| {
+        text.extend_from_slice(&part.part);
+        Ok(())
+    };
+    receive(server, request, collect).await?;
+    if has_samples { promql::to_csv(&text) } else { Ok(text) }
+}
+
+/// Hands each part of an answer to `take`, and returns its staleness. Dropping this cancels the query on the nodes.
+async fn receive(
+    server: &Server,
+    request: v1::AskRequest,
+    mut take: impl FnMut(&v1::AskReply) -> Result<(), CliError>,
+) -> Result<Option<i64>, CliError> {
+    let database = request.database.clone();
     let mut data = server.data().await?;
     let failed = |failure| about_database(failure, &database);
     let mut parts = server.ask(data.ask(server.timed(request))).await.map_err(failed)?.into_inner();
-    let mut text = Vec::new();
-    let mut filter = (format == Format::ExcelCsv && !has_samples && !explains).then(FormulaFilter::default);
-    if filter.is_some() {
-        output::print(BYTE_ORDER_MARK)?;
-    }
     loop {
-        let cut = || Failure::new(Code::Unreachable, "the answer broke off before its end");
+        let cut = || Failure::new(Code::Unreachable, "the response was cut off");
         let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
-        if has_samples || format == Format::Table && !explains {
-            text.extend_from_slice(&part.part);
-        } else if let Some(filter) = &mut filter {
-            output::print(filter.push(&part.part, part.end))?;
-        } else {
-            output::print(&part.part)?;
-        }
+        take(&part)?;
         if part.end {
-            match has_samples {
-                true => promql::print(&text, format, zone)?,
-                false => output::print(tables(&text, is_one_table))?,
-            }
-            say_staleness(part.staleness);
-            return Ok(());
+            return Ok(part.staleness);
         }
     }
 }
 
 /// Turns CSV into tables, one for each header. An empty line stands between them.
-fn tables(text: &[u8], is_one: bool) -> Vec<u8> {
+pub(crate) fn tables(text: &[u8], is_one: bool) -> Vec<u8> {
     let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
     let table = |block: &str| {
         let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(block.as_bytes());

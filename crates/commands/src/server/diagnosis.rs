@@ -47,8 +47,14 @@ impl Server {
         let CliError::Failed { failure, .. } = &error else { return error };
         let is_suspect = failure.code == Code::NoSuchPath || matches!(failure.kind(), Kind::Retry | Kind::Unknown);
         let Some(address) = self.reached.get().filter(|_| is_suspect).cloned() else { return error };
-        let suspect =
-            Self { env: self.env.clone(), address, token: self.token.clone(), reached: OnceLock::new(), ..*self };
+        let suspect = Self {
+            env: self.env.clone(),
+            address,
+            token: self.token.clone(),
+            reached: OnceLock::new(),
+            parent: None,
+            ..*self
+        };
         let clock = &*self.env.clock;
         match deadline(clock, clock.now() + DIAGNOSIS_MAX, suspect.find_cause(failure, wanted)).await {
             Ok(Some((message, help))) => CliError::with_help(Failure::new(failure.code, message), help),

@@ -53,7 +53,8 @@ pub fn render(headings: &[Heading<'_>], rows: impl IntoIterator<Item = Vec<Strin
     table.trim_fmt() + "\n"
 }
 
-fn visible(text: &str) -> String {
+/// Escapes control characters.
+pub(crate) fn visible(text: &str) -> String {
     text.chars()
         .flat_map(|c| {
             let (escaped, plain) = if c.is_control() { (Some(c.escape_default()), None) } else { (None, Some(c)) };

@@ -38,7 +38,7 @@ pub use memory::use_small_pages;
 pub use process::Process;
 pub use text_file::{read_text, replace_text};
 pub use tls::{CertificateAuthority, HttpsDialer, KeyedCertificate, TlsFiles, certificate_host, tls};
-pub use workers::{confine_as_worker, workers};
+pub use workers::{confine_as_worker, printing_workers, workers};
 
 /// Most files that stay open for reading, however high the limit is. More would make no read faster.
 const READ_FILES_MAX: u64 = 4_096;
@@ -66,6 +66,7 @@ pub fn env_with_threads(threads: usize) -> io::Result<Env> {
         tasks: Tasks::real(),
         work: Arc::new(work::ThreadPools::start(threads.max(1))?),
         sql_workers: None,
+        import_workers: None,
         kv_stores: catalogues(),
         usage: usage::usage,
         resident_bytes: usage::resident_bytes,

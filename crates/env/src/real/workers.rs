@@ -2,7 +2,7 @@
 #![expect(unsafe_code, reason = "to set limits, and to die with the parent, are C functions")]
 #![expect(clippy::disallowed_methods, reason = "the place that the bans name")]
 
-use std::io::{self, Read, Write};
+use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -13,19 +13,24 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::usage::size_in;
-use crate::{Class, Worker, WorkerProcess, Workers};
+use crate::{Class, Io, Worker, WorkerProcess, Workers};
 
 /// This very program, even after an upgrade has replaced its file.
 const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// Returns the workers that this program becomes with one argument. They have no environment and no stderr.
 pub fn workers(argument: &'static str) -> Arc<dyn Workers> {
-    Arc::new(OwnProgram(argument))
+    Arc::new(OwnProgram { argument, prints: false })
+}
+
+/// Like [`workers`], but the parent gets what they print.
+pub fn printing_workers(argument: &'static str) -> Arc<dyn Workers> {
+    Arc::new(OwnProgram { argument, prints: true })
 }
 
 /// Makes this process a worker: it can open no file and no socket, yields the processor, is the first to be killed for
 /// lack of memory, and dies with its parent. Returns the connection to the parent.
-pub fn confine_as_worker(data_bytes_max: u64) -> io::Result<impl Read + Write + Send + 'static> {
+pub fn confine_as_worker(data_bytes_max: u64) -> io::Result<UnixStream> {
     let connection = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     // Fails unless a parent has started this as a worker.
     connection.local_addr()?;
@@ -50,20 +55,35 @@ fn check(result: libc::c_int) -> io::Result<()> {
 }
 
 #[derive(Debug)]
-struct OwnProgram(&'static str);
+struct OwnProgram {
+    argument: &'static str,
+    prints: bool,
+}
 
 impl Workers for OwnProgram {
     fn start(&self) -> io::Result<Worker> {
-        let (own, theirs) = UnixStream::pair()?;
-        own.set_nonblocking(true)?;
-        let io = Box::new(tokio::net::UnixStream::from_std(own)?);
+        let (io, stdin) = socket_pair()?;
         let program = if Path::new(OWN_PROGRAM).exists() { OWN_PROGRAM.into() } else { std::env::current_exe()? };
         let mut command = Command::new(program);
         // In a group of its own, it finishes its query after ctrl-C.
-        command.arg0("meridian").arg(self.0).env_clear().process_group(0).stderr(Stdio::null());
-        command.stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
-        Ok(Worker { io, process: Box::new(ChildWorker(Mutex::new(Some(command.spawn()?)))) })
+        command.arg0("meridian").arg(self.argument).env_clear().current_dir("/").process_group(0).stdin(stdin);
+        let printed = if self.prints {
+            let ((output, stdout), (errors, stderr)) = (socket_pair()?, socket_pair()?);
+            command.stdout(stdout).stderr(stderr);
+            Some([output, errors])
+        } else {
+            command.stdout(Stdio::null()).stderr(Stdio::null());
+            None
+        };
+        Ok(Worker { io, printed, process: Box::new(ChildWorker(Mutex::new(Some(command.spawn()?)))) })
     }
+}
+
+/// Returns the parent's end and the worker's.
+fn socket_pair() -> io::Result<(Box<dyn Io>, OwnedFd)> {
+    let (own, theirs) = UnixStream::pair()?;
+    own.set_nonblocking(true)?;
+    Ok((Box::new(tokio::net::UnixStream::from_std(own)?), theirs.into()))
 }
 
 /// `None` once it is dropped.

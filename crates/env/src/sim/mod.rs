@@ -113,6 +113,7 @@ impl SimHost {
             work: work(&rng),
             rng: rng.child("env"),
             sql_workers: None,
+            import_workers: None,
             kv_stores: self.kv_stores.mount(),
             usage: || None,
             resident_bytes: || None,

@@ -58,6 +58,9 @@ impl Relay for NodeService {
         let v1::ReadReportRequest { process, request } = request.into_inner();
         let process = process.unwrap_or_default();
         let node = self.addressed(process.node)?;
+        if process.router == 0 && request.as_ref().is_some_and(|request| request.load_only) {
+            return served(Ok(node.load.report()));
+        }
         if process.router == 0 {
             return served(Ok(process_report(
                 &node.env.telemetry,

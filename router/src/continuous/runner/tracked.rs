@@ -7,7 +7,8 @@ use std::time::Duration;
 use meridian_client::Map;
 use meridian_env::{Env, Instant};
 use meridian_language::ContinuousQuery;
-use meridian_types::{DatabaseId, Failure, Mutant, TimeRange, Timestamp};
+use meridian_proto::v1;
+use meridian_types::{ContinuousDefinition, DatabaseId, Failure, Mutant, TimeRange, Timestamp};
 
 use crate::catalogue::QueryDatabases;
 use crate::continuous::backlog::{Backlog, Piece};
@@ -34,6 +35,8 @@ pub(super) struct TrackedQuery {
     /// All that was written before this time is rolled up.
     current_at: Instant,
     next_warning: Instant,
+    last_run: Option<Timestamp>,
+    last_error: String,
 }
 
 impl TrackedQuery {
@@ -48,6 +51,8 @@ impl TrackedQuery {
             last_turn: now,
             current_at: now,
             next_warning: now,
+            last_run: None,
+            last_error: String::new(),
         }
     }
 
@@ -122,6 +127,7 @@ impl TrackedQuery {
         let (PieceOutcome { from, written }, now) = (outcome, env.clock.now());
         self.backlog.finish(from, written.as_ref().err().map(|failure| failure.code), now - began, now, &env.rng);
         metrics.runs.inc();
+        self.last_run = Some(env.clock.wall());
         match written {
             Ok(0) => {}
             Ok(rows) => {
@@ -137,6 +143,7 @@ impl TrackedQuery {
 
     /// Logs a failure, unless the last one is recent. Returns true if it has.
     fn warn(&mut self, failure: &Failure, now: Instant) -> bool {
+        self.last_error.clone_from(&failure.message);
         let is_due = now >= self.next_warning;
         if is_due {
             self.next_warning = now + WARN_EVERY;
@@ -149,6 +156,15 @@ impl TrackedQuery {
     /// Returns the stored databases that it reads and writes; none while it cannot run.
     pub(super) fn databases(&self) -> &BTreeSet<DatabaseId> {
         &self.database_ids
+    }
+
+    pub(super) fn last_run(&self, definition: &ContinuousDefinition) -> v1::ContinuousRun {
+        v1::ContinuousRun {
+            database: definition.database.clone(),
+            name: definition.name.clone(),
+            time: self.last_run.map(Timestamp::nanos),
+            error: if self.is_failing() { self.last_error.clone() } else { String::new() },
+        }
     }
 
     pub(super) fn is_running(&self) -> bool {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use std::collections::BTreeMap;
+
 use meridian_client::{Database, Map};
 use meridian_language::{calendar_windows, fields_with_metric, may_be_metric};
 use meridian_proto::{ConvertError, v1};
@@ -12,17 +14,20 @@ use meridian_types::{ClusterVersion, Code, Duration, Failure, FieldType, TimeRan
 
 use super::steps::CheckedSteps;
 use crate::clip::clip;
+use crate::lookup::{no_measurement, spelling_advice};
 use crate::selection::match_op;
 
 /// Reason why a query cannot be planned.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub(super) enum QueryError {
     /// The database has no such measurement.
-    #[error("measurement {0:?} does not exist in this database: names are case-sensitive")]
+    #[error("{0}")]
     NoMeasurement(String),
     /// The measurement has no such field.
-    #[error("field {field:?} of measurement {measurement:?} does not exist: names are case-sensitive")]
+    #[error("field {field:?} of measurement {measurement:?} does not exist{advice}")]
     NoField {
+        /// The end of the message.
+        advice: String,
         /// Name of the measurement.
         measurement: String,
         /// Name of the field.
@@ -133,8 +138,9 @@ impl CheckedQuery {
         let stored = map.fields(database.id, &select.measurement).cloned();
         let has_stored_value = stored.as_ref().is_some_and(|stored| stored.contains_key(VALUE_FIELD));
         let known = if self.is_metric { Some(fields_with_metric(stored)) } else { stored };
-        let known = known.ok_or_else(|| QueryError::NoMeasurement(select.measurement.clone()))?;
-        let type_of = |field: &String| known.get(field).copied().ok_or_else(|| self.no_field(field));
+        let known = known
+            .ok_or_else(|| QueryError::NoMeasurement(no_measurement(map, database, &select.measurement).message))?;
+        let type_of = |field: &String| known.get(field).copied().ok_or_else(|| self.no_field(field, &known));
         let fields: Vec<(String, FieldType)> = match &*select.fields {
             [] => known.iter().map(|(name, field_type)| (name.clone(), *field_type)).collect(),
             named => named.iter().map(|name| type_of(name).map(|t| (name.clone(), t))).collect::<Result<_, _>>()?,
@@ -169,8 +175,9 @@ impl CheckedQuery {
         Ok(plan.build()?)
     }
 
-    fn no_field(&self, field: &str) -> QueryError {
-        QueryError::NoField { measurement: self.select.measurement.clone(), field: field.to_owned() }
+    fn no_field(&self, field: &str, known: &BTreeMap<String, FieldType>) -> QueryError {
+        let advice = spelling_advice(field, known.keys().map(String::as_str));
+        QueryError::NoField { measurement: self.select.measurement.clone(), field: field.to_owned(), advice }
     }
 }
 

@@ -128,7 +128,7 @@ impl SqlWorkers {
 
 impl WorkerLease<'_> {
     pub(super) fn parts(&mut self) -> (WorkerConnection<'_>, WorkerMemory<'_>) {
-        let CountedWorker { worker: Worker { io, process }, idle_bytes, .. } = &mut self.counted;
+        let CountedWorker { worker: Worker { io, process, .. }, idle_bytes, .. } = &mut self.counted;
         let memory = WorkerMemory { process: &**process, clock: &*self.pool.clock, idle_bytes: *idle_bytes };
         (WorkerConnection(&mut **io), memory)
     }

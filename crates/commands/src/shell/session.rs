@@ -1,0 +1,295 @@
+//! The settings of a shell, the commands that change them, and the way from a statement to its printed answer.
+
+use std::io::{self, IsTerminal as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use meridian_client::health;
+use meridian_env::{Instant, deadline};
+use meridian_proto::v1;
+use meridian_tabular::OutputZone;
+use meridian_types::{Code, Failure, did_you_mean};
+
+use super::completion::{KnownNames, list_names};
+use super::statements::ShellInput;
+use super::{ShellLanguage, chart};
+use crate::failure::CliError;
+use crate::query::{Format, answer_as_csv, print_answer, tables};
+use crate::server::Server;
+use crate::terminal::{output, table};
+use crate::{db, positive_duration};
+
+/// Each command with its arguments, and its description.
+pub(super) const COMMANDS: [(&str, &str); 13] = [
+    ("\\c DATABASE", "Switch to a database; also USE DATABASE"),
+    ("\\l", "List databases"),
+    ("\\d [MEASUREMENT]", "List measurements, or the tags and fields of one"),
+    ("\\sql", "Switch to SQL"),
+    ("\\influxql", "Switch to InfluxQL"),
+    ("\\flux", "Switch to Flux"),
+    ("\\promql", "Switch to PromQL"),
+    ("\\format FORMAT", "Print results as table, csv, json or chart"),
+    ("\\range DURATION [STEP]", "Evaluate PromQL over the last DURATION; \\range off returns to instant queries"),
+    ("\\explain [on|off]", "Show query plans instead of results"),
+    ("\\timing [on|off]", "Show how long each statement takes"),
+    ("\\?", "Show this help"),
+    ("\\q", "Quit; also Ctrl-D"),
+];
+/// Longest wait for the names that Tab completes, and the age at which they are loaded again.
+const NAMES_WAIT_MAX: Duration = Duration::from_secs(1);
+const NAMES_AGE_MAX: Duration = Duration::from_secs(30);
+/// Steps of a range query for which no step is given.
+const STEPS: i64 = 120;
+/// Range of a PromQL chart without `\range`.
+const CHART_RANGE_NANOS: i64 = 3_600_000_000_000;
+
+/// The form in which results are printed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(super) enum ShellFormat {
+    Table,
+    Csv,
+    Json,
+    Chart,
+}
+
+/// The state of a shell.
+pub(super) struct ShellSession<'a> {
+    server: &'a Server,
+    database: String,
+    pub(super) language: ShellLanguage,
+    format: ShellFormat,
+    /// Length and step of range queries in PromQL, in nanoseconds.
+    range: Option<(i64, i64)>,
+    explains: bool,
+    shows_timing: bool,
+    /// Width of the terminal.
+    pub(super) columns: usize,
+    pub(super) names: Arc<KnownNames>,
+    names_expire: Instant,
+    pub(super) has_quit: bool,
+}
+
+impl<'a> ShellSession<'a> {
+    pub(super) fn new(server: &'a Server, language: ShellLanguage, format: ShellFormat, shows_timing: bool) -> Self {
+        let (database, range, explains, names, has_quit) = <_>::default();
+        let (columns, names_expire) = (80, server.env.clock.now());
+        Self {
+            server,
+            database,
+            language,
+            format,
+            range,
+            explains,
+            shows_timing,
+            columns,
+            names,
+            names_expire,
+            has_quit,
+        }
+    }
+
+    /// Checks the address and the database. Without one, uses the only one, if there is no other.
+    pub(super) async fn connect(&mut self, database: Option<String>) -> Result<(), CliError> {
+        match database {
+            Some(name) => self.switch_to(&name).await,
+            None => {
+                if let [only] = &*self.databases().await? {
+                    self.database.clone_from(only);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) fn prompt(&self) -> String {
+        let separator = if self.database.is_empty() { "" } else { ":" };
+        format!("{}{separator}{}> ", self.database.escape_debug(), name_of(self.language))
+    }
+
+    /// Loads the names for completion, unless they are recent.
+    pub(super) async fn refresh_names(&mut self) -> Result<(), CliError> {
+        let clock = &*self.server.env.clock;
+        if clock.now() >= self.names_expire {
+            self.names_expire = clock.now() + NAMES_AGE_MAX;
+            let loading = KnownNames::load(self.server, &self.database, self.databases());
+            self.names = Arc::new(deadline(clock, clock.now() + NAMES_WAIT_MAX, loading).await.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run(&mut self, input: ShellInput<'_>) -> Result<(), CliError> {
+        let text = match input {
+            ShellInput::Command(line) => return self.command(line).await,
+            ShellInput::Statement(text) | ShellInput::Unfinished(text) => text,
+        };
+        let began = self.server.env.clock.now();
+        let verb = text.split_whitespace().next().unwrap_or_default().to_ascii_lowercase();
+        if matches!(&*verb, "create" | "drop" | "insert") {
+            self.names_expire = began;
+        }
+        self.query(text).await.map_err(|error| match error {
+            CliError::Failed { failure, .. } if failure.code == Code::NoDatabase && self.database.is_empty() => {
+                CliError::with_help(failure, "choose one with \\c DATABASE or --db; \\l lists them")
+            }
+            other => other,
+        })?;
+        if self.shows_timing {
+            output::say(&format!("Time: {:.1} ms", (self.server.env.clock.now() - began).as_secs_f64() * 1e3));
+        }
+        Ok(())
+    }
+
+    async fn query(&self, text: &str) -> Result<(), CliError> {
+        let is_chart = self.format == ShellFormat::Chart && !self.explains;
+        let range = self.range.or(is_chart.then_some((CHART_RANGE_NANOS, step_of(CHART_RANGE_NANOS))));
+        let (range, now) = (range.filter(|_| self.language == ShellLanguage::Promql), self.server.env.clock.wall());
+        let request = v1::AskRequest {
+            json: self.format == ShellFormat::Json,
+            explain: self.explains,
+            // The last step falls on the present, so that it has the newest samples.
+            start: range.map(|(length, step)| now.saturating_add(-(length - length % step)).nanos()),
+            end: range.map(|_| now.nanos()),
+            step: range.map_or(0, |(_, step)| step),
+            ..self.request(self.language, text)
+        };
+        if is_chart {
+            return self.print_chart(&answer_as_csv(self.server, request).await?);
+        }
+        let format = match self.format {
+            ShellFormat::Table | ShellFormat::Chart => Format::Table,
+            ShellFormat::Csv => Format::Csv,
+            ShellFormat::Json => Format::Json,
+        };
+        print_answer(self.server, request, format, &OutputZone::UTC).await
+    }
+
+    fn print_chart(&self, csv: &[u8]) -> Result<(), CliError> {
+        let is_colored = io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
+        let is_one_table = matches!(self.language, ShellLanguage::Sql | ShellLanguage::Promql);
+        output::print(chart::render(csv, self.columns, is_colored).map(String::into_bytes).unwrap_or_else(|| {
+            output::say("The result has no numbers over time, so it is shown as a table.");
+            tables(csv, is_one_table)
+        }))
+    }
+
+    fn request(&self, language: ShellLanguage, text: &str) -> v1::AskRequest {
+        let (database, language) = (self.database.clone(), v1::Language::from(language).into());
+        v1::AskRequest { database, language, text: text.to_owned(), strict: true, ..<_>::default() }
+    }
+
+    async fn command(&mut self, line: &str) -> Result<(), CliError> {
+        let (word, argument) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+        let (name, argument) = (word.trim_start_matches('\\').to_ascii_lowercase(), unquoted(argument.trim()));
+        match (&*name, argument) {
+            ("q" | "quit" | "exit", "") => self.has_quit = true,
+            ("?" | "h" | "help", "") => {
+                output::print(table::rows(COMMANDS.map(|(usage, meaning)| vec![usage.into(), meaning.into()])))?;
+            }
+            ("c" | "connect" | "use", name) if !name.is_empty() => self.switch_to(name).await?,
+            ("l", "") => output::print(table::rows(self.databases().await?.into_iter().map(|name| vec![name])))?,
+            ("d" | "dt", name) => self.describe(name).await?,
+            ("format", format) => self.format = choice(format, "format")?,
+            ("range", range) => self.range = parse_range(range)?,
+            ("explain", state) => self.explains = switch(state, self.explains, "Explain")?,
+            ("timing", state) => self.shows_timing = switch(state, self.shows_timing, "Timing")?,
+            ("sql" | "influxql" | "flux" | "promql", "") => self.language = choice(&name, "language")?,
+            _ => return Err(unknown_command(&name)),
+        }
+        Ok(())
+    }
+
+    async fn databases(&self) -> Result<Vec<String>, CliError> {
+        Ok(db::policies(self.server).await?.1.0.into_keys().collect())
+    }
+
+    async fn switch_to(&mut self, name: &str) -> Result<(), CliError> {
+        let (_, policies) = db::policies(self.server).await?;
+        if policies.find(name).is_err() {
+            let hint = did_you_mean(name, policies.0.keys().map(String::as_str));
+            let failure = Failure::new(Code::NoDatabase, format!("database {name:?} does not exist{hint}"));
+            return Err(CliError::with_help(failure, "\\l and `meridian db list` show the databases that you may use"));
+        }
+        (self.database, self.names_expire) = (name.to_owned(), self.server.env.clock.now());
+        Ok(())
+    }
+
+    /// Asks in InfluxQL, which lists metrics as well as measurements.
+    async fn describe(&mut self, measurement: &str) -> Result<(), CliError> {
+        if self.database.is_empty() {
+            return Err(CliError::usage("no database is selected", "choose one with \\c DATABASE; \\l lists them"));
+        }
+        self.names_expire = self.server.env.clock.now();
+        let from = format!("FROM \"{}\"", measurement.replace('\\', "\\\\").replace('"', "\\\""));
+        let list = async |text: &str| list_names(self.server, self.request(ShellLanguage::Influxql, text)).await;
+        if measurement.is_empty() {
+            return output::print(table::render(&[table::text("measurement")], list("SHOW MEASUREMENTS").await?));
+        }
+        let mut columns = list(&format!("SHOW TAG KEYS {from}")).await?;
+        columns.iter_mut().for_each(|tag| tag.push("tag".to_owned()));
+        columns.extend(list(&format!("SHOW FIELD KEYS {from}")).await?);
+        if columns.is_empty() {
+            let known = list("SHOW MEASUREMENTS").await?.concat();
+            let hint = did_you_mean(measurement, known.iter().map(String::as_str));
+            let failure =
+                Failure::new(Code::NoMeasurement, format!("measurement {measurement:?} does not exist{hint}"));
+            return Err(CliError::with_help(failure, "\\d lists the measurements"));
+        }
+        output::print(table::render(&["column", "type"].map(table::text), columns))
+    }
+}
+
+/// Parses `DURATION [STEP]` or `off`.
+fn parse_range(text: &str) -> Result<Option<(i64, i64)>, CliError> {
+    let invalid = |why: String| CliError::usage(format!("invalid range {text:?}: {why}"), "use \\range 1h 30s, or off");
+    let nanos = |text: &str| positive_duration(text).map(|span| span.nanos()).map_err(invalid);
+    match Vec::from_iter(text.split_whitespace())[..] {
+        ["off"] => Ok(None),
+        [length] => nanos(length).map(|length| Some((length, step_of(length)))),
+        [length, step] => Ok(Some((nanos(length)?, nanos(step)?))),
+        _ => Err(invalid("expected one or two durations".to_owned())),
+    }
+}
+
+/// Returns a step of whole seconds.
+fn step_of(length_nanos: i64) -> i64 {
+    (length_nanos / STEPS / 1_000_000_000).max(1) * 1_000_000_000
+}
+
+/// Without a word, toggles the setting and says so.
+fn switch(word: &str, is_on: bool, setting: &str) -> Result<bool, CliError> {
+    match &*word.to_ascii_lowercase() {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        "" => {
+            output::say(&format!("{setting} is {}.", if is_on { "off" } else { "on" }));
+            Ok(!is_on)
+        }
+        _ => Err(CliError::usage(format!("invalid value {word:?}"), "use on or off")),
+    }
+}
+
+fn choice<T: ValueEnum>(word: &str, kind: &str) -> Result<T, CliError> {
+    T::from_str(word, true).map_err(|_| {
+        let known = Vec::from_iter(T::value_variants().iter().cloned().map(name_of));
+        let hint = did_you_mean(word, known.iter().map(String::as_str));
+        CliError::usage(format!("unknown {kind} {word:?}{hint}"), format!("use {}", health::list(known, "or")))
+    })
+}
+
+fn name_of(value: impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+fn unknown_command(name: &str) -> CliError {
+    let (typed, first_word) = (format!("\\{name}"), |usage: &'static str| usage.split(' ').next().unwrap_or(usage));
+    if let Some((usage, _)) = COMMANDS.iter().find(|(usage, _)| first_word(usage) == typed) {
+        return CliError::usage(format!("wrong arguments for {typed}"), format!("use {usage}"));
+    }
+    let hint = did_you_mean(name, COMMANDS.iter().map(|(usage, _)| &first_word(usage)[1..]));
+    CliError::usage(format!("unknown command {}{hint}", typed.replace(char::is_control, "?")), "\\? lists the commands")
+}
+
+fn unquoted(name: &str) -> &str {
+    ['"', '\''].iter().find_map(|quote| name.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(name)
+}

@@ -1,0 +1,204 @@
+//! `POST /api/import`: has a worker process run `meridian import` on the body, and streams what that reports. The
+//! worker can open no file and no socket. It calls this router by gRPC over its one connection, as the uploader.
+//! Why: docs/internals/design/console.md.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{Uri, header};
+use axum::response::{IntoResponse, Response};
+use futures::{Stream, StreamExt, stream};
+use meridian_client::ImportJob;
+use meridian_env::{Clock, Instant, Io, SingleConnection, Worker, WorkerProcess, deadline};
+use meridian_types::{Access, Code, Failure, limits};
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use utoipa::openapi::path::{Parameter, ParameterIn};
+use utoipa::openapi::{Object, Required, Type};
+
+use super::answer::failure_response;
+use super::body::{self, BodyError};
+use super::openapi::ErrorsV2;
+use super::parameters::Parameters;
+use super::write::bad_request;
+use super::{HttpState, Peer, Shared};
+use crate::auth::{Caller, secret};
+use crate::clip::clip;
+use crate::grpc;
+
+/// Imports that a router runs at a time. Each may take as much memory as a statement in SQL.
+pub(super) const IMPORTS_MAX: usize = 2;
+/// Longest time for the upload and the import together.
+const IMPORT_TIMEOUT: Duration = Duration::from_mins(5);
+/// Time between two checks of a worker's memory.
+const SUPERVISE_EVERY: Duration = Duration::from_millis(100);
+/// Most bytes that are taken from each output of a worker.
+const PRINTED_BYTES_MAX: u64 = 16 << 20;
+
+/// Parameters that become the flag of the same name. None of them names a file or a server.
+const VALUES: [&str; 20] = [
+    "db",
+    "format",
+    "precision",
+    "measurement",
+    "tags",
+    "ignore",
+    "types",
+    "null",
+    "sheet",
+    "member",
+    "time_column",
+    "time_format",
+    "time_zone",
+    "date_order",
+    "ambiguous_time",
+    "delimiter",
+    "decimal",
+    "encoding",
+    "skip_lines",
+    "header",
+];
+const SWITCHES: [&str; 2] = ["dry_run", "allow_overwrites"];
+
+/// Imports a file, as `meridian import` does.
+///
+/// The body is the file, of up to 32 MiB. Each option is the flag of that name. The answer has one JSON object a line,
+/// and is complete only if one of them has the key `done` or `error`.
+#[utoipa::path(
+    post, path = "/api/import", operation_id = "import", tag = "Write",
+    params(ImportParameters),
+    request_body(content = String, content_type = "application/octet-stream", example = "time,level\n2026-01-01,3.5"),
+    responses(
+        (status = 200, description = "The import has begun.", body = String, content_type = "application/x-ndjson"),
+        ErrorsV2,
+    ),
+)]
+pub(super) async fn import(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
+    let headers = [(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")];
+    match start(&router, caller, request).await {
+        // Without this header, nginx holds the progress back.
+        Ok(events) => (headers, [("x-accel-buffering", "no")], events).into_response(),
+        Err(failure) => failure_response(&failure),
+    }
+}
+
+/// Describes the parameters in the OpenAPI document.
+struct ImportParameters;
+
+impl utoipa::IntoParams for ImportParameters {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let parameter = |name: &str, kind: Type| {
+            let description = match name {
+                "name" => "Name of the file, which suggests its format and its measurement.".to_owned(),
+                _ => format!("As `meridian import --{}`.", name.replace('_', "-")),
+            };
+            let required = if name == "db" { Required::True } else { Required::False };
+            let builder = Parameter::builder().name(name).parameter_in(ParameterIn::Query).required(required);
+            builder.description(Some(description)).schema(Some(Object::with_type(kind))).build()
+        };
+        let values = ["name"].iter().chain(&VALUES).map(|name| parameter(name, Type::String));
+        values.chain(SWITCHES.map(|name| parameter(name, Type::Boolean))).collect()
+    }
+}
+
+/// Starts a worker, and returns its events. Dropping them kills it.
+async fn start(router: &HttpState, caller: Arc<Caller>, request: Request) -> Result<Body, Failure> {
+    let (parts, body) = request.into_parts();
+    let (database, job) = parse_job(&parts.uri)?;
+    let context = router.auth.context(Arc::clone(&caller), IMPORT_TIMEOUT, None);
+    router.auth.authorize(&caller, &[Access::Write], &router.cluster.map(), &database)?;
+    let workers = router.env.import_workers.as_ref();
+    let workers =
+        workers.ok_or_else(|| bad_request("this router cannot import files: use `meridian import`".into()))?;
+    let (content, held) = body::receive(router, &context, &parts.headers, body).await.map_err(about_body)?;
+    let permit = Arc::clone(&router.imports).try_acquire_owned().map_err(|_| {
+        Failure::new(Code::Overloaded, format!("this router already runs {IMPORTS_MAX} imports: try again shortly"))
+    })?;
+    let token = String::from_utf8_lossy(&secret(&parts.headers, &parts.uri).unwrap_or_default()).into_owned();
+    let Worker { mut io, printed, process } = workers.start().map_err(not_started)?;
+    let [reports, messages] = printed.ok_or_else(|| not_started(io::ErrorKind::BrokenPipe.into()))?;
+    let (clock, frame) = (Arc::clone(&router.env.clock), ImportJob { token, content, ..job }.to_frame());
+    let sent = deadline(&*clock, context.deadline, io.write_all(&frame)).await;
+    sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(not_started)?;
+    // The rows need the same budget when they come back.
+    drop(held);
+
+    let connection = Box::new(SingleConnection::new(io, caller.peer.clone()));
+    let (serving, end) = (grpc::serve(Arc::clone(&router.services), connection), context.deadline);
+    let over_limit = async move {
+        let _permit = permit;
+        tokio::select! {
+            biased;
+            limit = supervise(&*clock, &*process, end) => Some(limit_event(&limit)),
+            _ = serving => None,
+        }
+    };
+    let messages = lines(messages).map(|line| json!({"message": line}).to_string());
+    // Either stream ends the answer with a `None`.
+    let printed = stream::select(lines(reports), messages).map(Some).chain(stream::iter([None]));
+    let events = stream::select(printed, stream::once(over_limit).chain(stream::iter([None])));
+    let events = events.scan((), |(), event| ready(event));
+    Ok(Body::from_stream(events.map(|line| Ok::<_, Infallible>(line + "\n"))))
+}
+
+/// Resolves when a worker has exceeded a limit, and names that.
+async fn supervise(clock: &dyn Clock, process: &dyn WorkerProcess, end: Instant) -> String {
+    while clock.now() < end {
+        if process.private_bytes().is_some_and(|bytes| bytes > limits::SQL_WORKER_BYTES_MAX as u64) {
+            return format!("{} MiB of memory", limits::SQL_WORKER_BYTES_MAX >> 20);
+        }
+        clock.sleep(SUPERVISE_EVERY).await;
+    }
+    format!("{} s", IMPORT_TIMEOUT.as_secs())
+}
+
+fn limit_event(limit: &str) -> String {
+    let message = format!("the import exceeded its limit of {limit}, and was stopped; some rows may have been written");
+    let (code, exit_code) = (Code::OverLimit.to_string(), meridian_proto::exit_code(Code::OverLimit));
+    json!({"error": {"message": message, "help": "use `meridian import`", "code": code, "exit_code": exit_code}})
+        .to_string()
+}
+
+/// Returns the database, and the job without its file and its token.
+fn parse_job(uri: &Uri) -> Result<(String, ImportJob), Failure> {
+    let parameters = Parameters::of_uri(uri, &[&["name"][..], &VALUES, &SWITCHES].concat())?;
+    let database = parameters.given("db");
+    let database =
+        database.ok_or_else(|| bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into()))?;
+    let name = parameters.given("name").unwrap_or("upload");
+    if matches!(name, "-" | "." | "..") || name.contains(['/', '\0']) {
+        return Err(bad_request(format!("invalid file name {:?}: use one such as data.csv", clip(name, 100))));
+    }
+    let flag = |name: &str| format!("--{}", name.replace('_', "-"));
+    let with_value = |name: &&str| Some(format!("{}={}", flag(name), parameters.given(name)?));
+    let mut flags = Vec::from_iter(VALUES.iter().filter_map(with_value));
+    for switch in SWITCHES {
+        flags.extend(parameters.switch(switch)?.then(|| flag(switch)));
+    }
+    Ok((database.to_owned(), ImportJob { name: name.to_owned(), flags, ..<_>::default() }))
+}
+
+/// Returns the lines that a worker prints, until it ends or has printed too much.
+fn lines(output: Box<dyn Io>) -> impl Stream<Item = String> + Send {
+    let lines = BufReader::new(output.take(PRINTED_BYTES_MAX)).lines();
+    stream::unfold(lines, async |mut lines| Some((lines.next_line().await.ok()??, lines)))
+}
+
+fn about_body(error: BodyError) -> Failure {
+    let BodyError::TooLarge = error else { return error.into() };
+    let limit = limits::REQUEST_BYTES_MAX >> 20;
+    Failure::new(
+        Code::OverLimit,
+        format!("the file is over the limit of {limit} MiB: gzip it, or use `meridian import`"),
+    )
+}
+
+fn not_started(error: io::Error) -> Failure {
+    Failure::new(Code::Internal, format!("cannot start the import, so nothing was written: {error}"))
+}
