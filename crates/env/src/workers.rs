@@ -19,7 +19,7 @@ pub trait Workers: Send + Sync + Debug + 'static {
 pub struct Worker {
     /// The connection, which is the worker's standard input.
     pub io: Box<dyn Io>,
-    /// Its standard output and standard error, for the kind of worker that prints.
+    /// Standard output and standard error of the worker, if they are captured.
     pub printed: Option<[Box<dyn Io>; 2]>,
     /// The child process.
     pub process: Box<dyn WorkerProcess>,

@@ -53,7 +53,7 @@ struct NodeLoad {
     disk_total_bytes: Option<u64>,
     /// Resident memory of its process.
     memory_bytes: Vec<Option<u64>>,
-    /// Its setting `memory_limit_bytes`.
+    /// Memory limit of the node.
     memory_limit_bytes: Option<u64>,
 }
 

@@ -30,7 +30,7 @@ struct JobList {
 /// A continuous query, a task or a group of rules.
 #[derive(Default, Serialize, ToSchema)]
 struct JobRecord {
-    /// Its name.
+    /// Name of the job.
     name: String,
     /// The id of a task, or the file of a group of rules.
     id: Option<String>,

@@ -36,7 +36,7 @@ struct TokenList {
 struct TokenRecord {
     /// Name in listings and in the audit log.
     name: String,
-    /// Its roles, as `meridian token list` prints them.
+    /// Roles, as `meridian token list` prints them.
     roles: String,
     /// Time of its creation.
     created: String,
@@ -66,7 +66,7 @@ struct TokenRequest {
     backup: bool,
     /// Allows seeing the status of the cluster.
     monitor: bool,
-    /// Its lifetime, such as `90d`. Without one it never expires.
+    /// Lifetime, such as `90d`. Without one the token never expires.
     expires: Option<String>,
 }
 
