@@ -18,7 +18,7 @@ use crate::parse;
 use crate::range::RangeCall;
 use crate::samples::{SampleReader, SampledSeries};
 use crate::series::{Point, VectorSeries};
-use crate::step_scan::StepReader;
+use crate::step_scan::{ScanOutcome, StepReader};
 use crate::steps::{EvaluationSteps, NANOS_PER_MS};
 use crate::syntax::{Expression, ValueType};
 
@@ -252,10 +252,10 @@ impl PromqlRun {
             }
             match std::mem::replace(&mut self.phase, RunPhase::Ready) {
                 RunPhase::Ready | RunPhase::Answering(_) | RunPhase::Done => self.begin_next()?,
-                RunPhase::Scanning(reader, _) => {
-                    let vector = reader.finish(self.steps.count(), &mut self.budget)?;
-                    self.push(Operand::Vector(vector))?;
-                }
+                RunPhase::Scanning(reader, parameters) => match reader.finish(self.steps.count(), &mut self.budget)? {
+                    ScanOutcome::Vector(vector) => self.push(Operand::Vector(vector))?,
+                    ScanOutcome::Overlap(reader, call) => self.read_raw(reader, call, parameters, None)?,
+                },
                 RunPhase::Applying { reduction: Some(reduction), .. } => {
                     let vector = reduction.finish(&mut self.notes, &mut self.budget)?;
                     self.push(Operand::Vector(vector))?;
@@ -322,12 +322,22 @@ impl PromqlRun {
         self.phase = RunPhase::Answering(PromqlAnswer::new(result, &self.query, std::mem::take(&mut self.notes)));
     }
 
-    /// Begins the current scan again, with raw samples.
     fn read_histograms(&mut self) -> Result<()> {
         let RunPhase::Scanning(scan, parameters) = std::mem::replace(&mut self.phase, RunPhase::Ready) else {
             unreachable!("only a scan at steps finds histograms");
         };
         let (reader, call, reduction) = scan.into_raw()?;
+        self.read_raw(reader, call, parameters, reduction)
+    }
+
+    /// Begins the current scan again, with raw samples.
+    fn read_raw(
+        &mut self,
+        reader: SampleReader,
+        call: RangeCall,
+        parameters: Vec<Vec<f64>>,
+        reduction: Option<Reduction>,
+    ) -> Result<()> {
         self.phase = RunPhase::Applying { reader, call, parameters, results: Vec::new(), reduction };
         self.is_light = false;
         self.count_only_stack()

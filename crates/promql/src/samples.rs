@@ -167,6 +167,8 @@ impl SampleReader {
             };
             last.samples.extend(series.samples);
             last.samples.sort_by_key(|(time, _)| *time);
+            // During a move, Prometheus writes each sample to both stores.
+            last.samples.dedup_by_key(|(time, value)| (*time, value.to_bits()));
             // Only one source has histograms.
             last.histograms.extend(series.histograms);
             let has_float = |time: i64| last.samples.binary_search_by_key(&time, |(time, _)| *time).is_ok();

@@ -13,7 +13,7 @@ use crate::aggregate::Reduction;
 use crate::labels::{Grouping, Labels};
 use crate::range::{RangeCall, RangeFunction};
 use crate::samples::SampleReader;
-use crate::selector::{MetricSource, collision, may_collide};
+use crate::selector::{MetricSource, collision, fields_share_a_name, may_collide};
 use crate::series::{Point, VectorBuilder, VectorSeries};
 
 /// See the module.
@@ -40,6 +40,16 @@ pub(super) struct StepReader {
     vector: Vec<VectorSeries>,
     /// Takes its place if a series may come in parts: from several plans, or from several sources.
     parts: Option<VectorBuilder>,
+}
+
+/// The result of a [`StepReader`].
+#[derive(Debug)]
+pub(super) enum ScanOutcome {
+    /// The series by their labels.
+    Vector(Vec<VectorSeries>),
+    /// A window has samples of one series from both line protocol and remote write, as after a move from InfluxDB.
+    /// Shards compute each part alone, so the router must apply the function to their merged samples.
+    Overlap(SampleReader, RangeCall),
 }
 
 impl StepScan {
@@ -126,15 +136,22 @@ impl StepReader {
         Ok((SampleReader::new(&database, sources, call.function.sees_stale_markers())?, call, reduction))
     }
 
-    /// Returns the series by their labels. Under `@`, the one value of each is repeated for all `steps`.
-    pub(super) fn finish(self, steps: usize, budget: &mut Budget) -> Result<Vec<VectorSeries>> {
-        let vector = self.parts.map_or(Ok(self.vector), VectorBuilder::finish);
-        let mut vector = vector.map_err(|labels| collision(&self.scan.sources, &labels))?;
+    /// Ends the scan. Under `@`, the one value of each series is repeated for all `steps`.
+    pub(super) fn finish(self, steps: usize, budget: &mut Budget) -> Result<ScanOutcome> {
+        let StepScan { database, sources, call, .. } = self.scan;
+        let mut vector = match self.parts.map_or(Ok(self.vector), VectorBuilder::finish) {
+            Ok(vector) => vector,
+            Err(labels) if fields_share_a_name(&sources) => return Err(collision(&sources, &labels)),
+            Err(_) => {
+                let reader = SampleReader::new(&database, sources, call.function.sees_stale_markers())?;
+                return Ok(ScanOutcome::Overlap(reader, call));
+            }
+        };
         vector.sort_by(|a, b| a.labels.cmp(&b.labels));
-        if self.scan.call.windows.ends.count() < steps {
+        if call.windows.ends.count() < steps {
             budget.hold(vector.len() * steps * size_of::<Point>())?;
             vector.iter_mut().for_each(|series| series.repeat(steps));
         }
-        Ok(vector)
+        Ok(ScanOutcome::Vector(vector))
     }
 }
