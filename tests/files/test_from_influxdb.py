@@ -259,7 +259,9 @@ class OneDatabase(MigrationTest):
     def test_differences_are_named(self):
         self.create("differs", ["extra v=1 1", f"forecast v=1 {NOW + WEEK}", "hidden _name=1,v=1 1"])
         write(self.meridian, "differs", [f"extra v=1 {NOW}"])
-        extra, forecast, hidden = self.copy(self.influx, "--db", "differs", code=9)["measurements"]
+        summary = self.copy(self.influx, "--db", "differs", code=9)
+        extra, forecast, hidden = summary["measurements"]
+        self.assertEqual(summary["points"], 2)
         self.assertEqual((extra["extra"], forecast["missing"], hidden["unreadable_fields"]), (1, 1, ["_name"]))
         self.assertIn("--future", forecast["refusal"])
         self.cli("db", "alter", "differs", "--future", "30d")

@@ -21,7 +21,7 @@ import pytest
 from harness.ports import unused_address
 from harness.processes import clean_environment, wait_until
 from harness.prometheus_api import PLAIN_CLIENT, PROTOBUF, series_name, succeeded
-from harness.prometheus_peers import PeerTest, is_prometheus_3, prometheus_server
+from harness.prometheus_peers import PeerTest, is_prometheus_3, prometheus_server, remote_read
 from harness.prometheus_wire import STALE, decode, histogram, series
 
 pytestmark = pytest.mark.tools("prometheus")
@@ -157,6 +157,11 @@ class FromPrometheus(ImportTest):
         self.assertEqual(self.source.dump(), bits(history()))
         self.assert_copies(self.source.url, bits(history()))
         self.assert_copies(self.source.url + "/api/v1/read", bits(history()), "--start", "-1y", "--parallel", "1")
+
+    def test_the_source_may_already_read_from_the_cluster(self):
+        source = self.start_prometheus({"remote_read": [remote_read(self.target)]}, *ONE_HEAD)
+        succeeded(source.write(history()))
+        self.assert_copies(source.url, bits(history()), "--start=-9d")
 
     def test_start_is_included_and_end_is_not(self):
         for start, end in (START + HOUR, START + 2 * DAY), (START + DAY - 1, START + DAY + 1), (START + 1, START + 2):

@@ -168,11 +168,15 @@ impl CopyRun<'_> {
             };
             let mut ours = self.counts(task, &slice).await?;
             if ours != before {
+                let (copied_before, stored_before) = (self.progress.copied, ours.iter().sum::<u64>());
                 let mut again = TimeSlicer::new(slice.clone());
                 while let Some(copied) = self.copy_slice(task, &mut again).await? {
                     comparison.refusal = comparison.refusal.or(copied.refusal);
                 }
                 ours = self.counts(task, &slice).await?;
+                // Points that were there already do not count twice.
+                let added = ours.iter().sum::<u64>().saturating_sub(stored_before);
+                self.progress.copied = self.progress.copied.min(copied_before + added);
             }
             let after = if ours == before { before.clone() } else { task.reader.counts(&slice).await? };
             comparison.add(&before, &ours, &after);

@@ -182,7 +182,7 @@ impl CopySummary {
             return Ok(());
         }
         let help = match self.measurements.iter().all(CountComparison::is_complete) {
-            true => "the extra points are from other writers, or deleted in InfluxDB: --start and --end leave them out",
+            true => "the extra points are from other writers, or were deleted in InfluxDB; no count is too low",
             false => "fix the problem shown in the summary, and run the command again: it copies what is missing",
         };
         let text =

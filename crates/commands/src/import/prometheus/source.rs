@@ -131,7 +131,10 @@ impl<'a> PrometheusSource<'a> {
         let asking = until_settled(&self.server.env, self.server.deadline(), async || self.send(&path, None).await);
         let list = serde_json::from_slice(&asking.await.map_err(with_help)?);
         match list.map_err(|error| with_help(unexpected(format!("its list of metrics is invalid JSON: {error}"))))? {
-            NameList { data, warnings, is_partial: false } if warnings.is_empty() => Ok(data.unwrap_or_default()),
+            // A Prometheus with `remote_read` adds this warning for each remote store, whose names it cannot list.
+            NameList { data, warnings, is_partial: false } if warnings.iter().all(|text| text == "not implemented") => {
+                Ok(data.unwrap_or_default())
+            }
             NameList { warnings, .. } => {
                 let text = format!("the source's list of metrics is incomplete: {}", warnings.join("; "));
                 Err(with_help(Failure::new(Code::Unreachable, text)))
