@@ -151,11 +151,18 @@ pub(crate) struct WriteSummary {
 pub(crate) trait WriteCounts {
     /// Returns the numbers of stored field values and of refusals.
     fn points_and_refusals(&self) -> (u64, u64);
+
+    /// Returns the reasons of the first refusals, or an empty text.
+    fn reasons(&self) -> String;
 }
 
 impl WriteCounts for WriteSummary {
     fn points_and_refusals(&self) -> (u64, u64) {
         (self.points, self.refused.total())
+    }
+
+    fn reasons(&self) -> String {
+        self.refused.first().first().map(|refusal| refusal.reason.clone()).unwrap_or_default()
     }
 }
 
@@ -217,7 +224,12 @@ impl WritePath {
                 let (code, why, refused) = (failure.code, &*failure.message, refused.total());
                 tracing::info!(outcome, %code, why, refused, "refused");
             }
-            Ok((points, refused)) => tracing::debug!(outcome, points, refused, "stored"),
+            Ok((points, 0)) => tracing::debug!(outcome, points, refused = 0, "stored"),
+            // Many senders never show the answer.
+            Ok((points, refused)) => {
+                let why = result.as_ref().map(T::reasons).unwrap_or_default();
+                tracing::info!(outcome, points, refused, why, "refused in part");
+            }
         });
         counts.err().iter().for_each(|failed| traced.fail(&failed.failure));
         in_flight.done(outcome);

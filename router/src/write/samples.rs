@@ -75,10 +75,6 @@ impl WritePath {
         if batch.exemplars > 0 {
             summary.exemplars = Box::pin(self.write_exemplars(context, database, &batch)).await;
         }
-        if !summary.reasons.is_empty() {
-            // Some exporters of OpenTelemetry never show the answer.
-            tracing::info!(refused = summary.refused, why = summary.reasons.join("; "), "refused in part");
-        }
         self.metrics.samples_refused.inc_by(summary.refused);
         self.metrics.exemplars_dropped.inc_by(batch.exemplars - summary.exemplars);
         Ok(summary)
@@ -108,6 +104,10 @@ impl SampleSummary {
 impl WriteCounts for SampleSummary {
     fn points_and_refusals(&self) -> (u64, u64) {
         (self.written + self.histograms, self.refused.max(self.reasons.len() as u64))
+    }
+
+    fn reasons(&self) -> String {
+        self.reasons.join("; ")
     }
 }
 
