@@ -233,8 +233,11 @@ impl Server {
         match deadline(&*self.env.clock, by, call).await {
             Ok(outcome) => outcome.map_err(|status| failure_of(&status, changes)),
             Err(_) => {
-                let code = if changes { Code::Unknown } else { Code::Unreachable };
-                Err(Failure::new(code, format!("{} did not answer within {:?}", self.address, self.timeout)))
+                let silence = format!("{} did not answer within {:?}", self.address, self.timeout);
+                Err(match changes {
+                    true => Failure::new(Code::Unknown, silence),
+                    false => Failure::new(Code::Unreachable, silence + ": a slow query needs a longer --timeout"),
+                })
             }
         }
     }
