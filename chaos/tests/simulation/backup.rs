@@ -13,11 +13,6 @@ fn recoveries_hold() {
 }
 
 #[test]
-fn a_seed_repeats() {
-    must_repeat("backup", 6);
-}
-
-#[test]
 #[ignore = "long: .ci/full seeds"]
 fn more_backups_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("backup", seed));

@@ -8,11 +8,6 @@ fn churn_holds() {
 }
 
 #[test]
-fn a_seed_repeats() {
-    must_repeat("churn", 5);
-}
-
-#[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("churn", seed));

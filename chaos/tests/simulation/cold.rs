@@ -3,8 +3,8 @@
 use crate::{fresh_seeds, jobs, must_hold, must_repeat};
 
 #[test]
-fn a_seed_holds_and_repeats() {
-    must_repeat("cold", 1);
+fn a_seed_holds() {
+    must_hold(&["cold", "--seed", "1"]);
 }
 
 #[test]

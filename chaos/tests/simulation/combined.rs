@@ -3,8 +3,8 @@
 use crate::{fresh_seeds, jobs, must_hold, must_repeat};
 
 #[test]
-fn a_seed_holds() {
-    must_hold(&["combined", "--seed", "1"]);
+fn a_seed_holds_and_repeats() {
+    must_repeat("combined", 1);
 }
 
 /// A poll waits at a leader that hands over to a node with a slow disk, and so applies the next write first.

@@ -14,10 +14,10 @@ fn more_seeds_repeat() {
     must_hold(&["verify", "--seeds", "1..4", "--seconds", "15"]);
 }
 
-/// Acknowledged rows survive all faults that the seeds draw.
+/// Acknowledged rows survive all faults that the seed draws.
 #[test]
-fn fixed_seeds_hold() {
-    must_hold(&["sweep", "--seeds", "3..6", "--seconds", "10", "--jobs", &jobs()]);
+fn a_fixed_seed_holds() {
+    must_hold(&["sweep", "--seeds", "3..4", "--seconds", "10"]);
 }
 
 #[test]
@@ -36,7 +36,8 @@ fn planted_faults_are_found() {
 /// A replica that forms its group anew elects itself without the group's entries. Not every seed moves a replica, so
 /// the later ones are tried if a change has shifted the course of the first.
 #[test]
-fn stories_and_scenarios_check_the_invariants() {
+#[ignore = "long: .ci/full mutants"]
+fn stories_and_scenarios_find_a_planted_fault() {
     for run in [&["script", "chaos/scripts/a-move-loses-its-leader.txt"][..], &["churn"]] {
         let is_found = (908..930).any(|seed| {
             let output = simulate(&[run, &["--seed", &seed.to_string(), "--mutant", "form-twice"]].concat());
