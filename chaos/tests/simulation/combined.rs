@@ -2,9 +2,10 @@
 
 use crate::{fresh_seeds, jobs, must_hold, must_repeat};
 
+/// This seed is short, and has the cold tier, metrics and a follower.
 #[test]
 fn a_seed_holds_and_repeats() {
-    must_repeat("combined", 1);
+    must_repeat("combined", 880_118);
 }
 
 /// A poll waits at a leader that hands over to a node with a slow disk, and so applies the next write first.
