@@ -81,7 +81,7 @@ impl Archive {
                 Err(failure) => return Err(failure),
             }
         }
-        list.backups.reverse();
+        list.backups.sort_by(|one, other| one.id.cmp(&other.id));
         list.unreadable.reverse();
         Ok(list)
     }
@@ -125,8 +125,7 @@ impl Archive {
 
     /// Reads the indexes as the stream is polled. Skips those that a prune has deleted meanwhile.
     pub(crate) async fn newest_first(&self) -> Result<BoxStream<'_, Result<BackupIndex, Failure>>, Failure> {
-        let names = self.store.list(keys::BACKUPS, |name| BackupId::parse(name).is_some()).await?;
-        let ids = stream::iter(names.into_keys().rev().filter_map(|name| BackupId::parse(&name)));
+        let ids = stream::iter(self.backup_order().await?.newest_first());
         Ok(ids.map(|id| self.read_index(id)).buffered(READS_MAX).try_filter_map(future::ok).boxed())
     }
 

@@ -70,10 +70,10 @@ impl<'a> PointChains<'a> {
     }
 
     /// Returns the last point up to `last` and after `after` that can be restored, with its backup. Also returns the
-    /// last of all.
-    pub(crate) async fn last_usable(
+    /// last of all. Points of other backups before `rank` do not count: they are older than the backup `after`.
+    async fn last_usable(
         &mut self,
-        after: &BackupId,
+        (after, rank): (&BackupId, &BackupId),
         last: &BackupId,
     ) -> Result<(Option<(BackupId, BackupId)>, Option<BackupId>), Failure> {
         let hours = self.unlisted_hours.iter().chain(&[last.hour()]).cloned().collect::<BTreeSet<_>>();
@@ -82,13 +82,25 @@ impl<'a> PointChains<'a> {
             self.list(&hour).await?;
             let own = self.points.keys().rev().filter(|id| after < *id && *id <= last && id.hour() == hour);
             for id in Vec::from_iter(own.cloned()) {
+                let beginning = self.beginning_of(&id).await?;
+                if id < *rank && beginning.as_ref() != Some(after) {
+                    continue;
+                }
                 newest.get_or_insert(id.clone());
-                if let Some(backup) = self.beginning_of(&id).await? {
+                if let Some(backup) = beginning {
                     return Ok((Some((id, backup)), newest));
                 }
             }
         }
         Ok((None, newest))
+    }
+
+    /// Returns the greatest id of a point, whether it can be restored or not.
+    pub(crate) async fn last_point(&mut self) -> Result<Option<BackupId>, Failure> {
+        while let Some(hour) = self.unlisted_hours.last().filter(|_| self.points.is_empty()).cloned() {
+            self.list(&hour).await?;
+        }
+        Ok(self.points.keys().next_back().cloned())
     }
 
     async fn list(&mut self, hour: &str) -> Result<(), Failure> {
@@ -149,23 +161,25 @@ impl<'a> PointChains<'a> {
 impl Archive {
     /// Returns the last state of a cluster at or before a time.
     pub async fn state_at(&self, cluster: &str, time: Timestamp) -> Result<SavedState, Failure> {
-        let (backups, last) = (self.backup_ids().await?, BackupId::at(time));
-        let mut earlier = stream::iter(backups.range(..=&last).rev()).then(|id| self.read_index(id.clone())).boxed();
+        let (order, last) = (self.backup_order().await?, BackupId::at(time));
+        let earlier = Vec::from_iter(order.newest_first().into_iter().filter(|id| *id <= last));
+        let mut earlier = stream::iter(earlier).then(|id| self.read_index(id)).boxed();
         while let Some(index) = earlier.try_next().await? {
             if let Some(backup) = index.filter(|index| index.cluster == cluster) {
                 return self.state_after(backup, time).await;
             }
         }
         let first =
-            backups.range(&last..).next().map(|id| format!(": the first later one is {id}")).unwrap_or_default();
+            order.ids().find(|id| **id >= last).map(|id| format!(": the first later one is {id}")).unwrap_or_default();
         Err(Failure::new(Code::NoBackup, format!("{} has no backup from before {time}{first}", self.store.locate(""))))
     }
 
     /// Returns the last state of a backup's cluster at or before a time, if no other backup is between the two.
     pub async fn state_after(&self, backup: BackupIndex, time: Timestamp) -> Result<SavedState, Failure> {
-        let (backups, cluster) = (self.backup_ids().await?, backup.cluster.clone());
+        let (order, cluster) = (self.backup_order().await?, backup.cluster.clone());
+        let backups = order.ids().cloned().collect();
         let mut chains = PointChains::open(self, &cluster, &backups).await?;
-        let (usable, newest) = chains.last_usable(&backup.id, &BackupId::at(time)).await?;
+        let (usable, newest) = chains.last_usable((&backup.id, order.rank_of(&backup.id)), &BackupId::at(time)).await?;
         let state = match &usable {
             Some((point, beginning)) => chains.read(point, beginning).await?,
             None => SavedState { backup, points: Vec::new(), unusable: None },
@@ -206,7 +220,8 @@ impl Archive {
         let (backups, mut newest) = (self.backup_ids().await?, Vec::new());
         for cluster in self.followed_clusters().await? {
             let mut chains = PointChains::open(self, &cluster, &backups).await?;
-            newest.extend(chains.last_usable(&BackupId::at(after), &BackupId::at(now)).await?.0);
+            let after = BackupId::at(after);
+            newest.extend(chains.last_usable((&after, &after), &BackupId::at(now)).await?.0);
         }
         Ok(newest)
     }
@@ -234,7 +249,6 @@ impl Archive {
     }
 
     async fn backup_ids(&self) -> Result<BTreeSet<BackupId>, Failure> {
-        let names = self.store.list(keys::BACKUPS, |name| BackupId::parse(name).is_some()).await?;
-        Ok(names.keys().filter_map(|name| BackupId::parse(name)).collect())
+        Ok(self.backup_order().await?.ids().cloned().collect())
     }
 }

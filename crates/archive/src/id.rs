@@ -10,7 +10,7 @@ use meridian_types::{Code, Failure, Timestamp};
 const SECOND_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const SECOND_NANOS: i64 = 1_000_000_000;
 
-/// Name of a backup or a restore point, such as `20261228T090000Z-4f1c`. Later backups have greater ids.
+/// Name of a backup or a restore point, such as `20261228T090000Z-4f1c`. Later times have greater ids.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackupId {
     /// In UTC.

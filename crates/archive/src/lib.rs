@@ -13,6 +13,7 @@ mod index; // the format of an index
 mod keys; // the names in a store
 mod marker; // the lock between backups and prunes
 mod newest; // finds the newest backup despite wrong clocks
+mod order; // of backups, also if the time has gone back
 mod parts; // checks and cuts streams of bytes
 mod point; // the format of a restore point
 mod prune;

@@ -36,14 +36,14 @@ impl NewestBackup {
 impl Archive {
     /// Returns the newest backup as of `now`. An older one never stands in for a damaged one.
     pub async fn newest(&self, now: Timestamp) -> Result<NewestBackup, Failure> {
+        let order = self.backup_order().await?;
+        let from_future = Vec::from_iter(order.ids().rev().filter(|id| is_from_future(id.time(), now)).cloned());
         let mut indexes = self.newest_first().await?;
-        let mut from_future = Vec::new();
         let mut last = None;
         while let Some(index) = indexes.try_next().await? {
             if !is_from_future(index.time, now) {
                 return Ok(NewestBackup { index, from_future });
             }
-            from_future.push(index.id.clone());
             last = Some(index);
         }
         let store = self.store.locate("");

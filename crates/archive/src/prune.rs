@@ -9,6 +9,7 @@ use meridian_types::{Duration, Failure, Timestamp};
 use crate::archive::is_unreadable;
 use crate::keys::{self, BACKUPS, FILES};
 use crate::marker::{self, LockMarker, MarkerKind};
+use crate::order::parse_rank;
 use crate::{Archive, BackupId, BackupIndex, CLOCK_DIFFERENCE_NANOS_MAX, is_from_future};
 
 /// Most deletes under way at a time.
@@ -63,6 +64,7 @@ struct KeptBackups {
     all: usize,
     complete: usize,
     hashes: BTreeSet<u128>,
+    /// The lowest id.
     oldest: Option<BackupId>,
     /// The newest backup and the newest complete one, until their files are checked.
     unchecked: Vec<BackupIndex>,
@@ -79,7 +81,7 @@ impl KeptBackups {
         self.all += 1;
         self.complete += usize::from(!index.content.is_from_survivors);
         self.keep_files_of(&index);
-        self.oldest = Some(index.id.clone());
+        self.oldest = self.oldest.take().into_iter().chain([index.id.clone()]).min();
         self.unchecked.extend(is_newest.then_some(index));
     }
 
@@ -168,12 +170,21 @@ impl Archive {
                 }
             }
         }
-        for (name, status) in self.store.list(BACKUPS, is_index_name).await? {
-            if keys::final_name(&name) != name {
-                plan.add_garbage(BACKUPS, &name, status.bytes);
+        self.plan_beside_indexes(&mut plan).await?;
+        Ok(plan)
+    }
+
+    /// Adds temporary files, and the rank files of backups that are gone, to the garbage.
+    async fn plan_beside_indexes(&self, plan: &mut PrunePlan) -> Result<(), Failure> {
+        let is_known = |name: &str| is_index_name(name) || parse_rank(keys::final_name(name)).is_some();
+        let names = self.store.list(BACKUPS, is_known).await?;
+        for (name, status) in &names {
+            let is_gone = |id: BackupId| plan.report.removed.contains(&id) || !names.contains_key(&id.to_string());
+            if keys::final_name(name) != name || parse_rank(name).is_some_and(|(backup, _)| is_gone(backup)) {
+                plan.add_garbage(BACKUPS, name, status.bytes);
             }
         }
-        Ok(plan)
+        Ok(())
     }
 
     /// True if a restore to a time after `horizon` needs the points of a backup, because the `next` one is later.

@@ -22,6 +22,8 @@ pub struct BackupWriter {
     cluster: String,
     marker: LockMarker,
     previous: Option<BackupIndex>,
+    /// The greatest rank of the states that were there at the beginning.
+    follows: Option<BackupId>,
     /// Sizes of the files that were there at the beginning, by hash.
     found: BTreeMap<u128, u64>,
     /// The same for those that were put since.
@@ -37,6 +39,7 @@ impl Archive {
             archive: self.clone(),
             cluster: cluster.to_owned(),
             previous: None,
+            follows: None,
             found: BTreeMap::new(),
             uploaded: Mutex::default(),
         };
@@ -88,6 +91,7 @@ impl BackupWriter {
         self.archive.store.create_dir(keys::BACKUPS).await?;
         self.archive.store.create_dir(&keys::files_of(&self.cluster)).await?;
         self.found = self.archive.file_sizes(&self.cluster).await?;
+        self.follows = self.archive.greatest_rank(&self.cluster).await?;
         let mut indexes = self.archive.newest_first().await?;
         while self.previous.is_none()
             && let Some(index) = indexes.next().await
@@ -112,6 +116,7 @@ impl BackupWriter {
         // A lost marker explains missing files, so it is reported first.
         self.marker.renew().await.and(complete)?;
         self.write_index(index).await?;
+        self.archive.rank_after(&index.id, self.follows.as_ref()).await?;
         let held = self.marker.check().await;
         if held.is_err() {
             // The process was paused just before it wrote. A complete backup stays, since a prune may count on it.

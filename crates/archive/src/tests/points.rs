@@ -128,3 +128,29 @@ async fn a_prune_keeps_the_backup_of_a_running_follower() {
     assert_eq!(archive.prune(NEWEST, false).await.unwrap().removed, []);
     assert_eq!(archive.state_of(&point).await.unwrap().backup.id, followed[0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn states_after_a_step_back_of_the_time_are_the_newest_and_outlast_a_prune() {
+    let archive = open(&host(1));
+    let misdated = [chain(&archive, 1).await, chain(&archive, 1).await].concat();
+    let now = archive.env.clock.wall();
+    let content = archive.index(None).await.unwrap().content;
+    let mut last = None;
+    for back in [1_100, 1_200] {
+        let time = now.saturating_add(-back * SECOND);
+        let backup = archive.begin(CLUSTER).await.unwrap().finish(time, content.clone()).await.unwrap().id;
+        let point = time.saturating_add(SECOND);
+        archive.begin_point(CLUSTER, point, &backup).unwrap().finish().await.unwrap();
+        let state = archive.state_after(archive.newest(now).await.unwrap().index, now).await.unwrap();
+        assert_eq!((&state.backup.id, state.time(), &state.unusable), (&backup, point, &None));
+        assert_eq!(archive.state_at(CLUSTER, now).await.unwrap(), state);
+        last = Some(state);
+    }
+    assert_eq!(archive.state_of(&misdated[3]).await.unwrap().id(), &misdated[3]);
+    for keep in [3, 1] {
+        archive.prune(KeepRule { last: Some(keep), within: None }, false).await.unwrap();
+        assert_eq!(archive.state_at(CLUSTER, now).await.ok(), last);
+    }
+    let names = archive.store.list(keys::BACKUPS, |name| name.contains("rank")).await.unwrap();
+    assert_eq!(names.len(), 1, "{names:?}");
+}
