@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use meridian_types::{Code, Failure, Timestamp};
 
-use crate::{Archive, BackupId, BackupIndex, RestorePoint, keys};
+use crate::{Archive, BackupId, BackupIndex, RestorePoint, is_from_future, keys};
 
 /// Most points or pieces that are read at a time.
 const READS_MAX: usize = 16;
@@ -179,7 +179,10 @@ impl Archive {
         let (order, cluster) = (self.backup_order().await?, backup.cluster.clone());
         let backups = order.ids().cloned().collect();
         let mut chains = PointChains::open(self, &cluster, &backups).await?;
-        let (usable, newest) = chains.last_usable((&backup.id, order.rank_of(&backup.id)), &BackupId::at(time)).await?;
+        // A rank in the far future would hide all later points of a follower that ran beside this backup.
+        let rank = Some(order.rank_of(&backup.id)).filter(|rank| !is_from_future(rank.time(), backup.time));
+        let (usable, newest) =
+            chains.last_usable((&backup.id, rank.unwrap_or(&backup.id)), &BackupId::at(time)).await?;
         let state = match &usable {
             Some((point, beginning)) => chains.read(point, beginning).await?,
             None => SavedState { backup, points: Vec::new(), unusable: None },

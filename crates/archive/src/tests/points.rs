@@ -154,3 +154,15 @@ async fn states_after_a_step_back_of_the_time_are_the_newest_and_outlast_a_prune
     let names = archive.store.list(keys::BACKUPS, |name| name.contains("rank")).await.unwrap();
     assert_eq!(names.len(), 1, "{names:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_from_the_far_future_hides_no_points_of_a_running_follower() {
+    let archive = open(&host(1));
+    let followed = chain(&archive, 1).await;
+    let content = archive.index(None).await.unwrap().content;
+    let far = archive.env.clock.wall().saturating_add(1_000_000 * SECOND);
+    archive.begin(CLUSTER).await.unwrap().finish(far, content).await.unwrap();
+    chain(&archive, 0).await;
+    let point = add_point(&archive, &followed[1], &[b"catalogue"]).await;
+    assert_eq!(archive.state_at(CLUSTER, archive.env.clock.wall()).await.unwrap().id(), &point);
+}
