@@ -183,18 +183,22 @@ fn chooses_metrics(matcher: &Matcher) -> Option<bool> {
 
 /// True if series of two sources may have the same labels.
 pub(super) fn may_collide(sources: &[MetricSource]) -> bool {
-    sources.len() > 1 && (sources.iter().any(|source| source.name.is_none()) || fields_share_a_name(sources))
+    let names: BTreeSet<_> = sources.iter().filter_map(|source| source.name.as_deref()).collect();
+    sources.len() > 1 && names.len() < sources.len()
 }
 
-/// True if two fields of line protocol have the same metric name, such as `io_time` of `disk` and `time` of `disk_io`.
-pub(super) fn fields_share_a_name(sources: &[MetricSource]) -> bool {
-    let mut names = BTreeSet::new();
-    sources.iter().filter_map(|source| source.name.as_deref()).any(|name| !names.insert(name))
+/// True if two fields of line protocol have the series' name, such as `io_time` of `disk` and `time` of `disk_io`.
+pub(super) fn has_several_fields(sources: &[MetricSource], labels: &Labels) -> bool {
+    sources.iter().filter(|source| source.name.as_deref() == Some(labels.get(NAME_TAG))).count() > 1
 }
 
 /// Refuses a series for which two sources have different values at the same time.
 pub(super) fn collision(sources: &[MetricSource], labels: &Labels) -> Fault {
-    let named = sources.iter().filter(|source| source.name.as_deref().is_none_or(|name| name == labels.get(NAME_TAG)));
+    // Remote write may have any name, so it is named only where the fields alone cannot be the cause.
+    let names_remote_write = !has_several_fields(sources, labels);
+    let named = sources
+        .iter()
+        .filter(|source| source.name.as_deref().map_or(names_remote_write, |name| name == labels.get(NAME_TAG)));
     let choices: Vec<_> = named.map(|source| format!("{MEASUREMENT_LABEL}={:?}", source.plan.measurement)).collect();
     Fault::new(format!("the series {labels} is stored in several measurements: add {}", choices.join(" or ")))
 }

@@ -13,7 +13,7 @@ use crate::aggregate::Reduction;
 use crate::labels::{Grouping, Labels};
 use crate::range::{RangeCall, RangeFunction};
 use crate::samples::SampleReader;
-use crate::selector::{MetricSource, collision, fields_share_a_name, may_collide};
+use crate::selector::{MetricSource, collision, has_several_fields, may_collide};
 use crate::series::{Point, VectorBuilder, VectorSeries};
 
 /// See the module.
@@ -141,7 +141,7 @@ impl StepReader {
         let StepScan { database, sources, call, .. } = self.scan;
         let mut vector = match self.parts.map_or(Ok(self.vector), VectorBuilder::finish) {
             Ok(vector) => vector,
-            Err(labels) if fields_share_a_name(&sources) => return Err(collision(&sources, &labels)),
+            Err(labels) if has_several_fields(&sources, &labels) => return Err(collision(&sources, &labels)),
             Err(_) => {
                 let reader = SampleReader::new(&database, sources, call.function.sees_stale_markers())?;
                 return Ok(ScanOutcome::Overlap(reader, call));
