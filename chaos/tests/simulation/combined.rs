@@ -14,6 +14,13 @@ fn a_feed_does_not_overtake_a_new_leader() {
     must_hold(&["combined", "--seed", "580954547210", "--plain"]);
 }
 
+/// All nodes lose power just as `backup follow` starts.
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn a_follower_begins_as_soon_as_the_nodes_are_back() {
+    must_hold(&["combined", "--seed", "881481"]);
+}
+
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {

@@ -85,7 +85,9 @@ impl Follower<'_> {
         if live_nodes(&status).any(|(_, state)| state.newest < ClusterVersion::V0_4.number()) {
             return Err(too_old());
         }
-        let node = live_nodes(&status).next().map_or(0, |(node, _)| node.0);
+        // Even if all are down, one is named. Otherwise the router would try the leader until the timeout.
+        let asked = status.nodes.iter().find(|state| state.reachable).or(status.nodes.first());
+        let node = asked.and_then(|state| state.node.as_ref()).map_or(0, |node| node.id);
         let request = v1::HoldLogsRequest { node, ..self.holds.lock().0.clone() };
         match self.session.call_for(Duration::ZERO, Router::hold_logs, request).await {
             Err(failure) if failure.code == Code::WrongVersion => Err(too_old()),
