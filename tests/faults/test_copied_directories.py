@@ -3,6 +3,7 @@
 import re
 import shutil
 import time
+import tomllib
 import urllib.error
 import urllib.request
 
@@ -159,11 +160,17 @@ class RoutersThatOutliveARollback(OperatorCase):
             shutil.copytree(self.folder / source.format(node), self.folder / target.format(node))
             self.start_node(node)
 
+    def generation(self, name):
+        file = self.folder / name / "generation.toml"
+        return tomllib.loads(file.read_text())["generation"] if file.exists() else 0
+
     def check(self, nodes):
         self.form(["" for _ in nodes])
         self.expect("db create plant")
         self.restart(nodes, "{}", "image-{}")
         self.wait_for("cluster status", "^healthy")
+        # A node serves before it has counted its start. Until then, a router cannot tell it from its image.
+        self.wait_until(lambda: [self.generation(f"{node}") > self.generation(f"image-{node}") for node in nodes], all)
         self.expect("db create later")
         for database in ("plant", "later"):
             self.assertEqual(self.write(database, "m v=1 1").returncode, 0)
