@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from harness.ports import unused_address
-from harness.processes import running
+from harness.processes import running, wait_until
 
 # Actions by the id of a key. Commands are no admin, for whom this server would create a missing bucket.
 KEYS = {"owner": ["Admin"], "meridian": ["Read", "Write", "List"]}
@@ -32,6 +32,7 @@ def s3_server(folder: Path, *options: str) -> Iterator[dict[str, str]]:
     endpoint = f"http://127.0.0.1:{ports['s3.port']}"
     try:
         with running(command, folder / "log", lambda: s3_request("PUT", f"{endpoint}/backups")):
+            warm_up(f"{endpoint}/backups/warm-up")
             yield {
                 "AWS_ENDPOINT_URL": endpoint,
                 "AWS_REGION": "us-east-1",
@@ -42,6 +43,14 @@ def s3_server(folder: Path, *options: str) -> Iterator[dict[str, str]]:
         # No flag moves these sockets into the folder.
         for part in PARTS:
             Path(f"/tmp/seaweedfs-{part}-grpc-{ports[f'{part}.port.grpc']}.sock").unlink(missing_ok=True)
+
+
+def warm_up(url: str) -> None:
+    """A new server may hold back its second write for 19 seconds, which is longer than the cold tier retries."""
+    upload = ["--data", "content", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    for _ in range(2):
+        wait_until(lambda: signed_curl("PUT", url, *upload).returncode == 0, "SeaweedFS stores an object")
+    wait_until(lambda: s3_request("DELETE", url), "SeaweedFS deletes an object")
 
 
 def s3_request(method: str, url: str) -> bool:
@@ -55,7 +64,7 @@ def s3_download(url: str) -> bytes | None:
     return done.stdout if done.returncode == 0 else None
 
 
-def signed_curl(method: str, url: str) -> subprocess.CompletedProcess[bytes]:
-    command = ["curl", "--fail", "--max-time", "20", "--noproxy", "*", "--request", method, url]
+def signed_curl(method: str, url: str, *options: str) -> subprocess.CompletedProcess[bytes]:
+    command = ["curl", "--fail", "--max-time", "20", "--noproxy", "*", "--request", method, url, *options]
     command += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"owner:{SECRET}"]
     return subprocess.run(command, capture_output=True, check=False)
