@@ -5,7 +5,7 @@ import json
 import pytest
 
 from harness.http_client import post
-from harness.prometheus_api import data_of, succeeded
+from harness.prometheus_api import data_of, difference, succeeded
 from harness.prometheus_peers import PeerTest
 from harness.prometheus_wire import series
 
@@ -109,6 +109,23 @@ class Queries(PeerTest):
         self.assertEqual(data_of(api.get("label/host/values")), ["a", "b", "c"])
         self.assertEqual(len(api.dump()), 105)
         self.assertEqual(self.meridian.values("cpu_load", time=60), {})
+
+    def test_a_series_continues_from_line_protocol_by_remote_write(self):
+        samples = [(minute * 60_000, minute**2) for minute in range(8)]
+        copied = "\n".join(f"sent,job=api value={value} {time}" for time, value in samples[:4])
+        self.assertEqual(post(f"{self.meridian.url}/write", copied, db="moved", precision="ms"), (204, ""))
+        moved, whole = self.meridian.database("moved"), self.meridian.database("whole")
+        succeeded(moved.write([series("sent", samples[4:], job="api")]))
+        succeeded(whole.write([series("sent", samples, job="api")]))
+        functions = ["rate", "increase", "delta", "irate", "idelta", "deriv", "changes", "avg_over_time"]
+        queries = [f"{function}(sent[{minutes}m])" for function in functions for minutes in (2, 3)]
+        for query in [*queries, "sent", "sum(rate(sent[2m]))", "predict_linear(sent[2m], 60)"]:
+            # One step at a time, since an overlap at any step makes the router merge all of them.
+            for time in range(60, 421, 60):
+                with self.subTest(query, time=time):
+                    found, expected = (data_of(api.evaluate(query, time=time)) for api in (moved, whole))
+                    self.assertEqual(len(expected["result"]), 1)
+                    self.assertIsNone(difference(found, expected))
 
     def test_the_command_line_runs_and_explains_a_range_query(self):
         command = ["query", "--db", "prometheus", "--promql", "sum by (job) (rate(requests_total[5m]))"]

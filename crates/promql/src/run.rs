@@ -255,6 +255,10 @@ impl PromqlRun {
                 RunPhase::Scanning(reader, parameters) => match reader.finish(self.steps.count(), &mut self.budget)? {
                     ScanOutcome::Vector(vector) => self.push(Operand::Vector(vector))?,
                     ScanOutcome::Overlap(reader, call) => self.read_raw(reader, call, parameters, None)?,
+                    ScanOutcome::NoOverlap(reader) => {
+                        self.phase = RunPhase::Scanning(reader, parameters);
+                        self.count_only_stack()?;
+                    }
                 },
                 RunPhase::Applying { reduction: Some(reduction), .. } => {
                     let vector = reduction.finish(&mut self.notes, &mut self.budget)?;
@@ -385,8 +389,10 @@ impl QueryRun for PromqlRun {
     }
 
     fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure> {
-        if let RunPhase::Applying { reader, .. } | RunPhase::Collecting { reader, .. } = &mut self.phase {
-            reader.names(&names);
+        match &mut self.phase {
+            RunPhase::Scanning(reader, _) => reader.names(&names),
+            RunPhase::Applying { reader, .. } | RunPhase::Collecting { reader, .. } => reader.names(&names),
+            _ => {}
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use meridian_influxql::{RunRequest, StepLeaf};
-use meridian_language_core::{Budget, Result};
+use meridian_language_core::{Budget, NamesLeaf, NamesOf, Result};
 use meridian_query::{Across, SeriesFunction, SparseSeries, StepQuery};
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{limits, name_is_valid};
@@ -34,12 +34,25 @@ pub(super) struct StepScan {
 #[derive(Debug)]
 pub(super) struct StepReader {
     scan: StepScan,
+    stage: ScanStage,
     /// The plans that have not ended, each with its first step.
     leaves: VecDeque<(usize, Arc<StepLeaf>)>,
     /// Series that came whole.
     vector: Vec<VectorSeries>,
     /// Takes its place if a series may come in parts: from several plans, or from several sources.
     parts: Option<VectorBuilder>,
+}
+
+/// A stage of a [`StepReader`]. Two results at one step show that a window has a series from both line protocol and
+/// remote write. Where one part may have no result, the first two stages look for such a window.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ScanStage {
+    /// The names of the matching metrics of remote write. If no field has one of them, the next stage is skipped.
+    Names,
+    /// The windows in which each part has a sample.
+    Presence,
+    /// The results of the function.
+    Results,
 }
 
 /// The result of a [`StepReader`].
@@ -50,6 +63,8 @@ pub(super) enum ScanOutcome {
     /// A window has samples of one series from both line protocol and remote write, as after a move from InfluxDB.
     /// Shards compute each part alone, so the router must apply the function to their merged samples.
     Overlap(SampleReader, RangeCall),
+    /// No window has such samples, and this reader gets the results.
+    NoOverlap(StepReader),
 }
 
 impl StepScan {
@@ -64,14 +79,28 @@ impl StepScan {
     }
 
     pub(super) fn start(self) -> StepReader {
-        let count = self.call.windows.ends.count();
-        let firsts = (0..count).step_by(limits::QUERY_STEPS_MAX).filter(|_| !self.sources.is_empty());
-        let leaves: VecDeque<_> = firsts.map(|first| (first, Arc::new(self.leaf(first)))).collect();
-        let parts = (leaves.len() > 1 || may_collide(&self.sources)).then(VectorBuilder::default);
-        StepReader { scan: self, leaves, vector: Vec::new(), parts }
+        let has_both_kinds = self.sources.len() > 1 && self.remote_write().is_some();
+        let may_miss_overlap = has_both_kinds && may_have_no_result(self.function);
+        self.reader(if may_miss_overlap { ScanStage::Names } else { ScanStage::Results })
     }
 
-    fn leaf(&self, first: usize) -> StepLeaf {
+    fn remote_write(&self) -> Option<&MetricSource> {
+        self.sources.iter().find(|source| source.name.is_none())
+    }
+
+    fn reader(self, stage: ScanStage) -> StepReader {
+        let mut reader = StepReader { scan: self, stage, leaves: VecDeque::new(), vector: Vec::new(), parts: None };
+        reader.begin(stage);
+        reader
+    }
+
+    fn leaves(&self, function: SeriesFunction) -> VecDeque<(usize, Arc<StepLeaf>)> {
+        let count = self.call.windows.ends.count();
+        let firsts = (0..count).step_by(limits::QUERY_STEPS_MAX).filter(|_| !self.sources.is_empty());
+        firsts.map(|first| (first, Arc::new(self.leaf(first, function)))).collect()
+    }
+
+    fn leaf(&self, first: usize, function: SeriesFunction) -> StepLeaf {
         let grid = self.call.windows.part(first, limits::QUERY_STEPS_MAX).grid();
         let sources = self.sources.iter().map(|source| {
             let mut plan = source.plan.clone();
@@ -84,8 +113,8 @@ impl StepScan {
         let query = StepQuery {
             sources: sources.collect(),
             grid,
-            function: self.function,
-            ahead: self.ahead,
+            function,
+            ahead: if function == self.function { self.ahead } else { 0.0 },
             across,
             group_by: Vec::from_iter(names),
             without,
@@ -98,9 +127,31 @@ impl StepScan {
 }
 
 impl StepReader {
+    fn begin(&mut self, stage: ScanStage) {
+        self.stage = stage;
+        self.leaves = match stage {
+            ScanStage::Names => VecDeque::new(),
+            ScanStage::Presence => self.scan.leaves(SeriesFunction::Present),
+            ScanStage::Results => self.scan.leaves(self.scan.function),
+        };
+        self.parts = (self.leaves.len() > 1 || may_collide(&self.scan.sources)).then(VectorBuilder::default);
+    }
+
     /// Returns what to ask of the driver, or `None` at the end.
     pub(super) fn request(&self) -> Option<RunRequest> {
-        self.leaves.front().map(|(_, leaf)| RunRequest::Steps(Arc::clone(leaf)))
+        if self.stage != ScanStage::Names {
+            return self.leaves.front().map(|(_, leaf)| RunRequest::Steps(Arc::clone(leaf)));
+        }
+        let plan = self.scan.remote_write().expect("only a scan of both kinds lists names").plan.clone();
+        let of = NamesOf::Values(NAME_TAG.to_owned());
+        Some(RunRequest::Names(vec![NamesLeaf { database: self.scan.database.clone(), of, plan, limit: None }]))
+    }
+
+    /// Takes the sorted list that was asked for.
+    pub(super) fn names(&mut self, lists: &[Vec<String>]) {
+        let mut of_fields = self.scan.sources.iter().filter_map(|source| source.name.as_ref());
+        let is_shared = of_fields.any(|name| lists[0].binary_search(name).is_ok());
+        self.begin(if is_shared { ScanStage::Presence } else { ScanStage::Results });
     }
 
     /// Takes the series that were asked for.
@@ -138,15 +189,18 @@ impl StepReader {
 
     /// Ends the scan. Under `@`, the one value of each series is repeated for all `steps`.
     pub(super) fn finish(self, steps: usize, budget: &mut Budget) -> Result<ScanOutcome> {
-        let StepScan { database, sources, call, .. } = self.scan;
+        let StepScan { database, sources, call, .. } = &self.scan;
         let mut vector = match self.parts.map_or(Ok(self.vector), VectorBuilder::finish) {
             Ok(vector) => vector,
-            Err(labels) if has_several_fields(&sources, &labels) => return Err(collision(&sources, &labels)),
+            Err(labels) if has_several_fields(sources, &labels) => return Err(collision(sources, &labels)),
             Err(_) => {
-                let reader = SampleReader::new(&database, sources, call.function.sees_stale_markers())?;
-                return Ok(ScanOutcome::Overlap(reader, call));
+                let reader = SampleReader::new(database, sources.clone(), call.function.sees_stale_markers())?;
+                return Ok(ScanOutcome::Overlap(reader, *call));
             }
         };
+        if self.stage == ScanStage::Presence {
+            return Ok(ScanOutcome::NoOverlap(self.scan.reader(ScanStage::Results)));
+        }
         vector.sort_by(|a, b| a.labels.cmp(&b.labels));
         if call.windows.ends.count() < steps {
             budget.hold(vector.len() * steps * size_of::<Point>())?;
@@ -154,4 +208,11 @@ impl StepReader {
         }
         Ok(ScanOutcome::Vector(vector))
     }
+}
+
+/// True if a window with samples may give nothing, because the function needs two of them or ends at a stale marker.
+fn may_have_no_result(function: SeriesFunction) -> bool {
+    use SeriesFunction::{Delta, Increase, InstantDelta, InstantRate, Prediction, Rate, Slope};
+    function.sees_stale_markers()
+        || matches!(function, Rate | Increase | Delta | InstantRate | InstantDelta | Slope | Prediction)
 }

@@ -1,11 +1,11 @@
 //! Samples in memory, which answer scans as shards do: by encoded plans and batches, which are merged.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use meridian_influxql::RunRequest;
-use meridian_language_core::{Catalogue, DatabaseEntry, Fields, QueryHandle};
+use meridian_language_core::{Catalogue, DatabaseEntry, Fields, NamesLeaf, NamesOf, QueryHandle};
 use meridian_promql::{PromqlQuery, PromqlTimes};
 use meridian_query::{
     Column, ExecError, Merge, NeededRange, Plan, RowBatch, SeriesRows, SparseSeries, StepBatch, StepExecution,
@@ -112,15 +112,21 @@ impl MetricStore {
                     }
                     run.sparse_series(series.drain(..BATCH.min(series.len())).collect(), series.is_empty())?;
                 }
-                RunRequest::Names(leaves) => {
-                    let counts = leaves.iter().map(|leaf| self.shard(&leaf.plan, 0, LAYOUTS[0]).len());
-                    run.names(counts.map(|count| vec!["any".into(); count.min(1)]).collect())?;
-                }
+                RunRequest::Names(leaves) => run.names(leaves.iter().map(|leaf| self.names(leaf)).collect())?,
                 RunRequest::Change(change) => panic!("PromQL changes nothing: {change:?}"),
                 RunRequest::Part(part) => out.extend(part),
                 RunRequest::End => return Ok(serde_json::from_slice(&out).expect("JSON")),
             }
         }
+    }
+
+    fn names(&self, leaf: &NamesLeaf) -> Vec<String> {
+        let names = self.shard(&leaf.plan, 0, LAYOUTS[0]).into_iter().map(|rows| match &leaf.of {
+            NamesOf::AnySeries => "any".to_owned(),
+            NamesOf::Values(tag) => rows.key.tag(tag).to_owned(),
+            other => panic!("a query does not list {other:?}"),
+        });
+        Vec::from_iter(BTreeSet::from_iter(names))
     }
 
     fn rows(&self, plan: &Plan, layout: ShardLayout) -> Result<VecDeque<RowBatch>, ExecError> {
