@@ -32,6 +32,7 @@ mod error; // errors with their SQLSTATE
 mod functions; // our own functions
 mod link; // the connection to the router
 mod postgres_types; // ids and names of types
+mod walk; // the walk over a syntax tree
 
 pub use link::Connection;
 pub use worker::serve;

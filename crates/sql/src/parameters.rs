@@ -4,20 +4,18 @@
 mod decode; // values of the three protocols
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Statement, Value, visit_expressions, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Statement, Value};
 use meridian_sql_wire::{Parameters, PostgresParameter};
 
 use self::decode::Constant;
 use crate::error::invalid;
 use crate::planner::Planner;
 use crate::postgres_types::PostgresType;
-use crate::rewrite::{cast_type, each};
+use crate::rewrite::cast_type;
+use crate::walk::{WalkStep, try_walk, walk};
 
 /// The most that PostgreSQL's protocol can describe.
 const PARAMETERS_MAX: usize = u16::MAX as usize;
@@ -56,16 +54,17 @@ pub(crate) fn bind(
             numbered(values.collect::<Result<_>>()?)
         }
     };
-    each(visit_expressions_mut(statement, |expression| {
-        let Some(name) = placeholder(expression) else { return ControlFlow::Continue(()) };
-        let value =
-            values.get(name).ok_or_else(|| invalid("42P02", format!("there is no value for the parameter ${name}")));
-        match value.and_then(Constant::to_expression) {
-            Ok(constant) => *expression = constant,
-            Err(error) => return ControlFlow::Break(error),
+    try_walk(statement, |step| -> Result<()> {
+        if let WalkStep::AfterExpression(expression) = step
+            && let Some(name) = placeholder(expression)
+        {
+            let value = values.get(name);
+            let value =
+                value.ok_or_else(|| invalid("42P02", format!("there is no value for the parameter ${name}")))?;
+            *expression = value.to_expression()?;
         }
-        ControlFlow::Continue(())
-    }))?;
+        Ok(())
+    })?;
     Ok(types.into_iter().map(|(own, _, inferred)| (own.id(), inferred)).collect())
 }
 
@@ -74,11 +73,12 @@ fn placeholder(expression: &Expr) -> Option<&str> {
     if let Value::Placeholder(name) = &value.value { Some(name.trim_start_matches('$')) } else { None }
 }
 
-fn placeholders(statement: &Statement) -> BTreeSet<String> {
+fn placeholders(statement: &mut Statement) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    let _: ControlFlow<()> = visit_expressions(statement, |expression| {
-        names.extend(placeholder(expression).map(str::to_owned));
-        ControlFlow::Continue(())
+    walk(statement, |step| {
+        if let WalkStep::BeforeExpression(expression) = step {
+            names.extend(placeholder(expression).map(str::to_owned));
+        }
     });
     names
 }
@@ -86,7 +86,8 @@ fn placeholders(statement: &Statement) -> BTreeSet<String> {
 /// Returns the types that follow from the places of the parameters. A mistake in the statement shows later.
 fn infer(planner: &Planner<'_>, mut statement: Statement) -> BTreeMap<String, DataType> {
     let (mut lists, mut cast) = (BTreeSet::new(), BTreeMap::new());
-    let _: ControlFlow<()> = visit_expressions_mut(&mut statement, |expression| {
+    walk(&mut statement, |step| {
+        let WalkStep::AfterExpression(expression) = step else { return };
         match expression {
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } if placeholder(right).is_some() => {
                 lists.insert(right.to_string());
@@ -97,7 +98,6 @@ fn infer(planner: &Planner<'_>, mut statement: Statement) -> BTreeMap<String, Da
             }
             _ => {}
         }
-        ControlFlow::Continue(())
     });
     let found = planner.plan(statement).and_then(|plan| plan.get_parameter_types());
     let found =

@@ -10,12 +10,10 @@ mod subqueries; // subqueries that DataFusion cannot join
 mod tables; // functions in FROM
 mod time_calls; // functions of time, as TimescaleDB and InfluxDB 3 take them
 
-use std::ops::ControlFlow;
-
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, DateTimeField, Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, Select,
-    Statement, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut, visit_expressions_mut,
+    BinaryOperator, DataType, DateTimeField, Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Statement,
+    UnaryOperator, Value,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -25,32 +23,49 @@ pub(crate) use self::names::name_columns;
 use crate::error::{syntax, unsupported};
 use crate::functions::interval::interval_in_words;
 use crate::planner::Planner;
+use crate::walk::{WalkStep, try_walk};
 
 pub(crate) fn to_datafusion(statement: &mut Statement, planner: &Planner<'_>) -> Result<()> {
-    each(statement.visit(&mut Rewriter(planner)))
-}
-
-/// Returns the error that has ended a visit.
-pub(crate) fn each(visit: ControlFlow<DataFusionError>) -> Result<()> {
-    visit.break_value().map_or(Ok(()), Err)
+    try_walk(statement, |step| {
+        match step {
+            WalkStep::BeforeQuery(query) => {
+                empty::shorten(query);
+                subqueries::fetch_as_limit(query)?;
+                subqueries::list_in_order(&mut query.order_by)?;
+            }
+            // A subquery in its `FROM` may have turned out to be empty.
+            WalkStep::AfterQuery(query) => empty::shorten(query),
+            WalkStep::BeforeSelect(select) => calls::expand_forecasts(select)?,
+            WalkStep::AfterTable(table) => tables::rewrite(table, planner)?,
+            WalkStep::BeforeExpression(Expr::Function(call)) => time_calls::lift_zone(call),
+            WalkStep::BeforeExpression(_) => {}
+            WalkStep::AfterExpression(expression) => {
+                if let Some(replacement) = rewritten(expression, planner)? {
+                    *expression = replacement;
+                }
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Parses an expression of our own, in which `$1` and so on stand for the arguments.
 pub(crate) fn template(sql: &str, arguments: &[Expr]) -> Result<Expr> {
     let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(sql).and_then(|mut parser| parser.parse_expr());
     let mut expression = parsed.map_err(syntax)?;
-    // A visit goes on above what it has replaced, so the placeholders of an argument stay.
-    each(visit_expressions_mut(&mut expression, |one| {
-        if let Expr::Value(value) = one
+    // The walk goes on above what it has replaced, so the placeholders of an argument stay.
+    try_walk(&mut expression, |step| {
+        if let WalkStep::AfterExpression(one) = step
+            && let Expr::Value(value) = one
             && let Value::Placeholder(name) = &value.value
         {
             match name[1..].parse::<usize>().ok().and_then(|number| arguments.get(number.checked_sub(1)?)) {
                 Some(argument) => *one = argument.clone(),
-                None => return ControlFlow::Break(unsupported("a function lacks an argument")),
+                None => return Err(unsupported("a function lacks an argument")),
             }
         }
-        ControlFlow::Continue(())
-    }))?;
+        Ok(())
+    })?;
     Ok(expression)
 }
 
@@ -135,46 +150,6 @@ fn listed_items(array: &Expr) -> Option<Vec<Expr>> {
             let items = array_items(text_of(other)?)?.into_iter();
             Some(items.map(|item| item.map_or(Expr::value(Value::Null), |item| text(&item))).collect())
         }
-    }
-}
-
-struct Rewriter<'a>(&'a Planner<'a>);
-
-fn flow(outcome: Result<()>) -> ControlFlow<DataFusionError> {
-    outcome.map_or_else(ControlFlow::Break, ControlFlow::Continue)
-}
-
-impl VisitorMut for Rewriter<'_> {
-    type Break = DataFusionError;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<DataFusionError> {
-        empty::shorten(query);
-        flow(subqueries::fetch_as_limit(query).and_then(|()| subqueries::list_in_order(&mut query.order_by)))
-    }
-
-    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<DataFusionError> {
-        // A subquery in its `FROM` may have turned out to be empty.
-        empty::shorten(query);
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<DataFusionError> {
-        flow(calls::expand_forecasts(select))
-    }
-
-    fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<DataFusionError> {
-        flow(tables::rewrite(table, self.0))
-    }
-
-    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<DataFusionError> {
-        if let Expr::Function(call) = expression {
-            time_calls::lift_zone(call);
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<DataFusionError> {
-        flow(rewritten(expression, self.0).map(|new| new.into_iter().for_each(|new| *expression = new)))
     }
 }
 

@@ -1,10 +1,8 @@
 //! Runs a statement by its kind. Only queries, `EXPLAIN`, `SHOW`, `KILL QUERY`, `COPY … TO STDOUT`, `INSERT` and
 //! `DELETE` are allowed.
 
-use std::ops::ControlFlow;
-
 use datafusion::common::Result;
-use datafusion::sql::sqlparser::ast::{self, CopySource, CopyTarget, Statement, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{CopySource, CopyTarget, Statement};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use meridian_sql_wire::{Completion, FromWorker, Parameters, SqlToken, tokens};
@@ -13,6 +11,7 @@ use crate::error::{invalid, over_limit, syntax, unsupported};
 use crate::output::{Answer, CopyFormat};
 use crate::planner::Planner;
 use crate::rewrite::{self, quote_text};
+use crate::walk::{WalkStep, try_walk};
 use crate::{change, explain, parameters};
 
 /// Limits on parentheses and subqueries in each other, and on the operators of one chain such as `a OR b OR c`.
@@ -77,7 +76,7 @@ pub(crate) fn parse(text: &str) -> Result<Statement> {
     let statements =
         parser.try_with_sql(text.trim_start_matches('\u{feff}')).and_then(|mut all| all.parse_statements());
     let mut statements = statements.map_err(syntax)?;
-    if statements.visit(&mut DepthCheck(0)).is_break() {
+    if is_too_deep(&mut statements) {
         // Dropping so deep a tree would overflow the stack. The router ends a worker that has grown.
         std::mem::forget(statements);
         let text = format!("an expression has over {DEPTH_MAX} operators in a chain: use IN, or parentheses");
@@ -89,20 +88,17 @@ pub(crate) fn parse(text: &str) -> Result<Statement> {
     }
 }
 
-struct DepthCheck(usize);
-
-impl Visitor for DepthCheck {
-    type Break = ();
-
-    fn pre_visit_expr(&mut self, _: &ast::Expr) -> ControlFlow<()> {
-        self.0 += 1;
-        if self.0 > DEPTH_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    }
-
-    fn post_visit_expr(&mut self, _: &ast::Expr) -> ControlFlow<()> {
-        self.0 -= 1;
-        ControlFlow::Continue(())
-    }
+fn is_too_deep(statements: &mut Vec<Statement>) -> bool {
+    let mut depth = 0;
+    let outcome = try_walk(statements, |step| {
+        match step {
+            WalkStep::BeforeExpression(_) => depth += 1,
+            WalkStep::AfterExpression(_) => depth -= 1,
+            _ => {}
+        }
+        if depth > DEPTH_MAX { Err(()) } else { Ok(()) }
+    });
+    outcome.is_err()
 }
 
 /// Returns the query that answers a statement with `SHOW`, or `None` for any other.

@@ -1,15 +1,12 @@
 //! Casts to types that DataFusion lacks, or reads otherwise than PostgreSQL.
 
-use std::ops::ControlFlow;
-
 use datafusion::arrow::datatypes::DataType as ArrowType;
 use datafusion::common::{Result, TableReference};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, CastKind, DataType, ExactNumberInfo, Expr, Statement, TimezoneInfo, Value,
-    visit_expressions_mut,
 };
 
-use super::{each, flow, last_name, listed_items, spell_interval, template, text_of};
+use super::{last_name, listed_items, spell_interval, template, text_of};
 use crate::catalog::Catalog;
 use crate::error::invalid;
 use crate::planner::Planner;
@@ -17,6 +14,7 @@ use crate::postgres_types::{ELEMENT_TYPES, PostgresType};
 use crate::statement::parse;
 use crate::system_tables::SYSTEM_TABLE_ID;
 use crate::table::place_of;
+use crate::walk::{WalkStep, try_walk};
 
 /// Returns the type that a cast gives.
 pub(crate) fn cast_type(planner: &Planner<'_>, data_type: &DataType) -> Option<ArrowType> {
@@ -28,12 +26,14 @@ pub(crate) fn cast_type(planner: &Planner<'_>, data_type: &DataType) -> Option<A
 /// cast into calls that do nothing, as many as tell it from the casts to other types.
 pub(crate) fn tell_casts_apart(statement: &mut Statement) -> Result<()> {
     let mut types: Vec<DataType> = Vec::new();
-    each(visit_expressions_mut(statement, |expression| {
-        let Expr::Cast { expr, data_type, .. } = expression else { return ControlFlow::Continue(()) };
+    try_walk(statement, |step| {
+        let WalkStep::AfterExpression(expression) = step else { return Ok(()) };
+        let Expr::Cast { expr, data_type, .. } = expression else { return Ok(()) };
         let calls = if matches!(**expr, Expr::Value(_)) { 0 } else { place_of(&mut types, data_type.clone()) + 1 };
         let sql = format!("{}$1{}", "coalesce(".repeat(calls), ")".repeat(calls));
-        flow(template(&sql, std::slice::from_ref(expression)).map(|named| *expression = named))
-    }))
+        *expression = template(&sql, std::slice::from_ref(expression))?;
+        Ok(())
+    })
 }
 
 /// Returns what replaces a cast, if anything does. May also change its type in place.

@@ -2,17 +2,17 @@
 //! triggers. Tools ask about these with much syntax that DataFusion lacks, and none of it has to be planned.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArguments, GroupByExpr, Ident, JoinOperator, Query, Select, SelectItem, SetExpr,
-    TableFactor, TableWithJoins, Value, visit_expressions, visit_expressions_mut,
+    TableFactor, TableWithJoins, Value,
 };
 
 use super::names::{item_name, name_of};
 use super::{folded, last_name, unnamed};
 use crate::output::COLUMN_MARK;
 use crate::system_tables::is_always_empty;
+use crate::walk::{WalkStep, has_expression, walk};
 
 /// The aggregates with which tools summarize such tables.
 const AGGREGATES: [&str; 10] =
@@ -78,8 +78,9 @@ fn remove_tables(select: &mut Select) -> bool {
     let Some(names) = select.projection.iter().map(item_name).collect::<Option<Vec<_>>>() else { return false };
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let (mut summary, mut has_aggregate) = (select.projection.clone(), false);
-    let _: ControlFlow<()> = visit_expressions_mut(&mut summary, |expression| {
-        if let Expr::Function(call) = expression
+    walk(&mut summary, |step| {
+        if let WalkStep::AfterExpression(expression) = step
+            && let Expr::Function(call) = expression
             && AGGREGATES.contains(&&*last_name(&call.name))
             && call.over.is_none()
         {
@@ -87,16 +88,11 @@ fn remove_tables(select: &mut Select) -> bool {
             (*expression, has_aggregate) =
                 (Expr::value(if is_count { Value::Number("0".into(), false) } else { Value::Null }), true);
         }
-        ControlFlow::Continue(())
     });
     // Aggregates without groups have one row. Those of a subquery do not count, and stand beside other columns.
-    let has_subquery = visit_expressions(&select.projection, |one| match one {
-        Expr::Subquery(_) | Expr::Function(Function { args: FunctionArguments::Subquery(_), .. }) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    })
-    .is_break();
+    let has_subquery = has_expression(&mut select.projection, |one| {
+        matches!(one, Expr::Subquery(_) | Expr::Function(Function { args: FunctionArguments::Subquery(_), .. }))
+    });
     let has_one_row = has_aggregate && !is_grouped && select.having.is_none() && !has_subquery;
     let mut seen = BTreeSet::new();
     let items = names.into_iter().zip(summary).enumerate().map(|(place, (name, item))| {

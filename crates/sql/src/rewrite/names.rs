@@ -2,14 +2,12 @@
 //! InfluxDB 3. DataFusion wants each name once, so a repeated one gets a mark and a number, which no client sees.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, SetExpr, Statement, VisitMut, VisitorMut, visit_expressions,
-};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Select, SelectItem, SetExpr, Statement};
 
 use super::{folded, last_name};
 use crate::output::COLUMN_MARK;
+use crate::walk::{WalkStep, walk};
 
 const UNNAMED: &str = "?column?";
 
@@ -18,75 +16,66 @@ pub(crate) fn name_columns(statement: &mut Statement, is_postgres: bool) {
     if let Statement::Query(query) = statement
         && query.with.is_none()
     {
-        let _: ControlFlow<()> = visit_expressions(&query.order_by, |key| {
-            sorted_by.extend(matches!(key, Expr::CompoundIdentifier(_)).then(|| name_of(key)));
-            ControlFlow::Continue(())
+        walk(&mut query.order_by, |step| {
+            if let WalkStep::BeforeExpression(key @ Expr::CompoundIdentifier(_)) = step {
+                sorted_by.insert(name_of(key));
+            }
         });
     }
-    let ControlFlow::Continue(()) = statement.visit(&mut ColumnNames { is_postgres, sorted_by });
-}
-
-struct ColumnNames {
-    is_postgres: bool,
-    /// The columns that `ORDER BY` names with their table. They will stand beside those of the first `SELECT`.
-    sorted_by: BTreeSet<String>,
-}
-
-impl VisitorMut for ColumnNames {
-    type Break = std::convert::Infallible;
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
-        let is_wildcard =
-            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
-        let has_wildcard = select.projection.iter().any(is_wildcard);
-        // A name that the query gives stays, so that `ORDER BY` finds it.
-        let given: BTreeSet<String> = select
-            .projection
-            .iter()
-            .filter_map(|item| match item {
-                SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
-                _ => None,
-            })
-            .collect();
-        let columns: BTreeSet<String> = select
-            .projection
-            .iter()
-            .filter_map(|item| match item {
-                SelectItem::UnnamedExpr(column) if is_column(column) => Some(name_of(column)),
-                _ => None,
-            })
-            .chain(std::mem::take(&mut self.sorted_by))
-            .collect();
-        let (mut aliases, mut expressions) = (BTreeSet::new(), BTreeSet::new());
-        for (place, item) in select.projection.iter_mut().enumerate() {
-            let marked = |name: &str| Ident::with_quote('"', format!("{name}{COLUMN_MARK}{place}"));
-            match item {
-                SelectItem::ExprWithAlias { alias, .. } if !aliases.insert(folded(alias)) => {
-                    *alias = marked(&folded(alias))
-                }
-                SelectItem::UnnamedExpr(expr) if !super::calls::is_unnested_forecast(expr) => {
-                    let (name, is_first) = (name_of(expr), expressions.insert(expr.to_string().to_lowercase()));
-                    let is_taken = given.contains(&name) || has_wildcard;
-                    let alias = match expr {
-                        _ if is_column(expr) && is_first && !is_taken => continue,
-                        _ if is_column(expr) => marked(&name),
-                        // DataFusion names a cast as what it casts.
-                        _ if !self.is_postgres && is_first && !matches!(expr, Expr::Cast { .. }) => continue,
-                        _ if is_taken
-                            || name == UNNAMED
-                            || columns.contains(&name)
-                            || !aliases.insert(name.clone()) =>
-                        {
-                            marked(&name)
-                        }
-                        _ => Ident::with_quote('"', name),
-                    };
-                    *item = SelectItem::ExprWithAlias { expr: std::mem::replace(expr, super::text("")), alias };
-                }
-                _ => {}
-            }
+    walk(statement, |step| {
+        if let WalkStep::BeforeSelect(select) = step {
+            name_items(select, is_postgres, std::mem::take(&mut sorted_by));
         }
-        ControlFlow::Continue(())
+    });
+}
+
+/// `sorted_by` has the columns that `ORDER BY` names with their table. They will stand beside those of the first
+/// `SELECT`.
+fn name_items(select: &mut Select, is_postgres: bool, sorted_by: BTreeSet<String>) {
+    let is_wildcard = |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+    let has_wildcard = select.projection.iter().any(is_wildcard);
+    // A name that the query gives stays, so that `ORDER BY` finds it.
+    let given: BTreeSet<String> = select
+        .projection
+        .iter()
+        .filter_map(|item| match item {
+            SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+            _ => None,
+        })
+        .collect();
+    let columns: BTreeSet<String> = select
+        .projection
+        .iter()
+        .filter_map(|item| match item {
+            SelectItem::UnnamedExpr(column) if is_column(column) => Some(name_of(column)),
+            _ => None,
+        })
+        .chain(sorted_by)
+        .collect();
+    let (mut aliases, mut expressions) = (BTreeSet::new(), BTreeSet::new());
+    for (place, item) in select.projection.iter_mut().enumerate() {
+        let marked = |name: &str| Ident::with_quote('"', format!("{name}{COLUMN_MARK}{place}"));
+        match item {
+            SelectItem::ExprWithAlias { alias, .. } if !aliases.insert(folded(alias)) => {
+                *alias = marked(&folded(alias))
+            }
+            SelectItem::UnnamedExpr(expr) if !super::calls::is_unnested_forecast(expr) => {
+                let (name, is_first) = (name_of(expr), expressions.insert(expr.to_string().to_lowercase()));
+                let is_taken = given.contains(&name) || has_wildcard;
+                let alias = match expr {
+                    _ if is_column(expr) && is_first && !is_taken => continue,
+                    _ if is_column(expr) => marked(&name),
+                    // DataFusion names a cast as what it casts.
+                    _ if !is_postgres && is_first && !matches!(expr, Expr::Cast { .. }) => continue,
+                    _ if is_taken || name == UNNAMED || columns.contains(&name) || !aliases.insert(name.clone()) => {
+                        marked(&name)
+                    }
+                    _ => Ident::with_quote('"', name),
+                };
+                *item = SelectItem::ExprWithAlias { expr: std::mem::replace(expr, super::text("")), alias };
+            }
+            _ => {}
+        }
     }
 }
 

@@ -1,18 +1,18 @@
 //! Subqueries in forms that DataFusion cannot turn into joins, as forms that it can.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArgumentClause, FunctionArguments, GroupByExpr, LimitClause, OrderBy, OrderByExpr, OrderByKind,
-    Query, SelectItem, SetExpr, TableFactor, Value, Visit, Visitor, visit_expressions, visit_expressions_mut,
+    Query, SelectItem, SetExpr, TableFactor, Value,
 };
 
 use super::calls::array_of;
-use super::{each, flow, folded, last_name, template};
+use super::{folded, last_name, template};
 use crate::error::unsupported;
 use crate::functions::{Functions, ONLY_ROW};
+use crate::walk::{WalkStep, has_expression, try_walk, walk};
 
 /// Turns `FETCH FIRST` into `LIMIT`.
 pub(super) fn fetch_as_limit(query: &mut Query) -> Result<()> {
@@ -30,32 +30,34 @@ pub(super) fn fetch_as_limit(query: &mut Query) -> Result<()> {
 
 /// Replaces `IN (query)` in `ORDER BY`, where only a subquery with one value can stand.
 pub(super) fn list_in_order(order: &mut Option<OrderBy>) -> Result<()> {
-    each(visit_expressions_mut(order, |expression| {
-        let Expr::InSubquery { expr, subquery, negated } = expression else { return ControlFlow::Continue(()) };
+    try_walk(order, |step| {
+        let WalkStep::AfterExpression(expression) = step else { return Ok(()) };
+        let Expr::InSubquery { expr, subquery, negated } = expression else { return Ok(()) };
         let not = if *negated { "NOT" } else { "" };
         let sql = format!("({not} CASE WHEN $2 IS NULL THEN false ELSE ($1) = ANY(array_distinct($2)) END)");
-        let replaced = array_of(subquery).and_then(|list| template(&sql, &[(**expr).clone(), list]));
-        flow(replaced.map(|replaced| *expression = replaced))
-    }))
+        *expression = template(&sql, &[(**expr).clone(), array_of(subquery)?])?;
+        Ok(())
+    })
 }
 
 /// Gives an aggregate to a subquery with one value that refers to its outer query. Returns what replaces the subquery,
 /// if it has one now.
-pub(super) fn aggregate_correlated(query: &Query, functions: &Functions) -> Result<Option<Expr>> {
-    let SetExpr::Select(select) = &*query.body else { return Ok(None) };
-    let [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] = &select.projection[..]
+pub(super) fn aggregate_correlated(query: &mut Query, functions: &Functions) -> Result<Option<Expr>> {
+    if !is_correlated(query) {
+        return Ok(None);
+    }
+    let SetExpr::Select(select) = &mut *query.body else { return Ok(None) };
+    let [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] = &mut select.projection[..]
     else {
         return Ok(None);
     };
-    let summarizes = visit_expressions(value, |one| match one {
-        Expr::Function(call) if call.over.is_some() || functions.aggregates.contains_key(&last_name(&call.name)) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
+    let summarizes = has_expression(value, |one| match one {
+        Expr::Function(call) => call.over.is_some() || functions.aggregates.contains_key(&last_name(&call.name)),
+        _ => false,
     });
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-    let is_plain = summarizes.is_continue() && !is_grouped && select.having.is_none() && select.distinct.is_none();
-    if !is_plain || select.from.is_empty() || !is_correlated(query) {
+    let is_plain = !summarizes && !is_grouped && select.having.is_none() && select.distinct.is_none();
+    if !is_plain || select.from.is_empty() {
         return Ok(None);
     }
     let (aggregate, around) = match query.limit_clause.as_ref().map(ToString::to_string).as_deref().map(str::trim) {
@@ -85,36 +87,26 @@ fn first_value(value: &Expr, order: Option<&OrderBy>) -> Result<Expr> {
 }
 
 /// True if a column has the name of a table before it that the query does not read.
-fn is_correlated(query: &Query) -> bool {
-    let mut names = TableNames::default();
-    let ControlFlow::Continue(()) = query.visit(&mut names);
-    !names.used.is_subset(&names.read)
-}
-
-#[derive(Default)]
-struct TableNames {
-    read: BTreeSet<String>,
-    used: BTreeSet<String>,
-}
-
-impl Visitor for TableNames {
-    type Break = std::convert::Infallible;
-
-    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Self::Break> {
-        self.read.extend(match table {
-            TableFactor::Table { alias: Some(alias), .. }
-            | TableFactor::Derived { alias: Some(alias), .. }
-            | TableFactor::UNNEST { alias: Some(alias), .. } => Some(folded(&alias.name)),
-            TableFactor::Table { name, .. } => Some(last_name(name)),
-            _ => None,
-        });
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expression: &Expr) -> ControlFlow<Self::Break> {
-        if let Expr::CompoundIdentifier(parts) = expression {
-            self.used.extend(parts.iter().rev().nth(1).map(folded));
+fn is_correlated(query: &mut Query) -> bool {
+    let mut read = BTreeSet::new();
+    let mut used = BTreeSet::new();
+    walk(query, |step| match step {
+        WalkStep::AfterTable(table) => read.extend(table_name(table)),
+        WalkStep::BeforeExpression(Expr::CompoundIdentifier(parts)) => {
+            used.extend(parts.iter().rev().nth(1).map(folded));
         }
-        ControlFlow::Continue(())
+        _ => {}
+    });
+    !used.is_subset(&read)
+}
+
+/// Returns the name by which columns refer to a table.
+fn table_name(table: &TableFactor) -> Option<String> {
+    match table {
+        TableFactor::Table { alias: Some(alias), .. }
+        | TableFactor::Derived { alias: Some(alias), .. }
+        | TableFactor::UNNEST { alias: Some(alias), .. } => Some(folded(&alias.name)),
+        TableFactor::Table { name, .. } => Some(last_name(name)),
+        _ => None,
     }
 }
