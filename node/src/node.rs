@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use meridian_client::Cluster;
 use meridian_engine::{Engine, StoreError};
-use meridian_env::{Context, Env, Halt, Instant, Trace};
+use meridian_env::{Context, Env, Halt, Instant, ThreadSafe, Trace};
 use meridian_meta::Catalogue;
 use meridian_raft::{Group, Groups, Header, JobError, ProposeError};
 use meridian_shard::{ChangeBuffers, Reply, Shard, ShardCommand, ShardVersions};
@@ -33,7 +33,7 @@ use crate::service::{AttendingRouters, Batcher, JobLeases, RuleStatusBoard};
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
 #[derive(Clone)]
-pub(crate) struct Node(Arc<NodeParts>);
+pub(crate) struct Node(ThreadSafe<Arc<NodeParts>>);
 
 impl std::ops::Deref for Node {
     type Target = NodeParts;
@@ -136,7 +136,7 @@ impl Node {
             last_point_seconds: Arc::clone(&backups.holds.last_point_seconds),
         };
         let metrics = Arc::new(Metrics::new(collector));
-        Self(Arc::new(NodeParts {
+        Self(ThreadSafe::new(Arc::new(NodeParts {
             cold: ColdTier::new(&env, (&cluster, id), (storage.dir, storage.cold), &metrics.cold),
             started: env.clock.wall(),
             env,
@@ -169,7 +169,7 @@ impl Node {
             halted: Sender::new(None),
             client,
             closing,
-        }))
+        })))
     }
 
     /// Resolves when open streams must end.

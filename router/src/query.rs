@@ -141,7 +141,8 @@ impl QueryService {
     ) -> Result<(Vec<Q::Part>, Option<AnswerStream<Q::Part>>), Failure> {
         let (sender, mut parts) = answer_channel(&self.env.clock, context.deadline, PARTS_WAITING);
         // Only a long answer, which goes on after this call, needs a task of its own.
-        let mut running = Box::pin(Arc::clone(self).run_query(context, query, summary, sender).instrument(span).fuse());
+        // The box hides the future's type, which the compiler would otherwise check again for each route.
+        let mut running = Arc::clone(self).run_query(context, query, summary, sender).instrument(span).boxed().fuse();
         let mut first = Vec::new();
         while !has_enough(&first) {
             let part = tokio::select! {

@@ -39,7 +39,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_env::{Backoff, Context, Distances, Env, Instant, deadline};
+use meridian_env::{Backoff, Context, Distances, Env, Instant, ThreadSafe, deadline};
 use meridian_proto::{CLUSTER_KEY, failure_of, leader_of};
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
@@ -78,7 +78,7 @@ const LOST_GAP_MAX: Duration = Duration::from_secs(10);
 /// Handle to a cluster for its clients. Clones share everything.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: ThreadSafe<Arc<Inner>>,
     scope: Option<Arc<ReadScope>>,
     coverage: Option<Arc<Coverage>>,
 }
@@ -229,7 +229,7 @@ impl Cluster {
     }
 
     fn new(inner: Inner) -> Self {
-        Self { inner: Arc::new(inner), scope: None, coverage: None }
+        Self { inner: ThreadSafe::new(Arc::new(inner)), scope: None, coverage: None }
     }
 
     fn start(inner: Inner, seeds: Vec<String>) -> Self {

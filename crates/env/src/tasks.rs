@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
-use crate::Env;
+use crate::{Env, ThreadSafe};
 
 /// Runtime for threads that have none, if their environment was also made outside of one.
 static SPARE_RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
@@ -27,20 +27,20 @@ impl Env {
 #[derive(Clone, Debug)]
 pub struct Tasks {
     /// Runtime in which the environment was made.
-    home: Option<Handle>,
+    home: ThreadSafe<Option<Handle>>,
     /// False in a simulation, which must fail at every panic.
     pub(crate) catches_panics: bool,
 }
 
 impl Tasks {
     pub(crate) fn real() -> Self {
-        Self { home: Handle::try_current().ok(), catches_panics: true }
+        Self { home: ThreadSafe::new(Handle::try_current().ok()), catches_panics: true }
     }
 
     /// All code of a simulated host runs in the runtime of that host, so there is none to remember.
     #[cfg(feature = "sim")]
     pub(crate) fn simulated() -> Self {
-        Self { home: None, catches_panics: false }
+        Self { home: ThreadSafe::new(None), catches_panics: false }
     }
 
     /// Starts a task, which goes on if its handle is dropped. A panic in it ends the process, even if it was started
@@ -52,7 +52,7 @@ impl Tasks {
 
     /// The caller's runtime comes first: each pipeline of `meridian connect` has its own, but all share an [`Env`].
     fn runtime(&self) -> Handle {
-        Handle::try_current().ok().or_else(|| self.home.clone()).unwrap_or_else(|| SPARE_RUNTIME.handle().clone())
+        Handle::try_current().ok().or_else(|| (*self.home).clone()).unwrap_or_else(|| SPARE_RUNTIME.handle().clone())
     }
 }
 
