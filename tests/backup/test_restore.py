@@ -40,11 +40,13 @@ class Restore(BackupCase):
         source.expect(f"backup create {self.store}")
         return source
 
-    def dev(self, packed=None):
+    def dev(self, packed=None, has_cold_store=False):
         """Starts `meridian dev`, on a packed directory if one is given."""
         dev = self.unstarted(0)
         if packed:
             shutil.unpack_archive(packed, dev.folder)
+        if has_cold_store:
+            (dev.folder / "cold").mkdir()
         dev.revive("r1")
         dev.wait_for("r1")
         return dev
@@ -240,7 +242,7 @@ class Restore(BackupCase):
                 if packed.parent.name in ("1916a2f", "1f31cf4"):  # restores need cluster version 0.3
                     old.expect(f"backup restore {self.store} --db plant --as copy", "E0022", code=5)
                 old.stop()
-                new = self.dev()
+                new = self.dev(has_cold_store=(old.folder / "cold").is_dir())
                 new.expect(f"backup restore {self.store} --with-tokens")
                 self.assert_released_answers(new, packed.parent)
                 new.expect("db drop plant --yes")

@@ -88,7 +88,8 @@ class BackupCluster(SecuredCluster):
                 self.start_server(name, *([f"--certs={self.folder / name}"] if self.ca_cert else []))
             else:
                 addresses = ["--http", self.routers[name][0], "--grpc", self.routers[name][1]]
-                self.base.start(name, "dev", f"--data={self.folder}/d", *addresses)
+                cold = [f"--cold-store={self.folder}/cold"] if (self.folder / "cold").is_dir() else []
+                self.base.start(name, "dev", f"--data={self.folder}/d", *addresses, *cold)
 
     def crash_and_restart(self) -> None:
         names = list(self.processes)

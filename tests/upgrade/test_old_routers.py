@@ -1,6 +1,6 @@
 """Routers and Writers of earlier releases. Those of 0.2 know neither tokens nor that shards forget series.
 
-Needs MERIDIAN_BIN, the previous release in MERIDIAN_OLD_BIN, and 0.2 in MERIDIAN_0_2_BIN.
+Needs MERIDIAN_BIN, the previous release in MERIDIAN_OLD_BIN, 0.3 in MERIDIAN_0_3_BIN, and 0.2 in MERIDIAN_0_2_BIN.
 """
 
 import os
@@ -109,6 +109,12 @@ class PreviousRelease(OldRelease, PodCase):
         for request in [WRITE, QUERY, DELETE]:
             self.assertEqual(cluster.request("", *request, "r2").status, 401)
             self.assertIn(cluster.request("root", *request, "r2").status, (200, 204))
+
+
+class Release03(PreviousRelease):
+    @property
+    def binary(self):
+        return os.environ["MERIDIAN_0_3_BIN"]
 
 
 class Release02(OldRelease, PodCase):

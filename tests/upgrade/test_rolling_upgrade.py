@@ -206,7 +206,7 @@ class Upgrade(UpgradeCase):
         self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 204))
         before = self.cluster_version()
         self.cluster.meridian("cluster", "upgrade", "--yes")
-        self.assertEqual((before, self.cluster_version()), ("0.3", "0.4"))
+        self.assertEqual((before, self.cluster_version()), ("0.4", "0.5"))
         self.cluster.meridian("db", "alter", BUCKET, "--retention", "3650d")
         time.sleep(2)
         took = self.end(writers)

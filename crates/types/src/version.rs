@@ -21,10 +21,12 @@ impl ClusterVersion {
     /// Adds: shards refuse points before their cutoff; cutoffs can be repaired; a session from the future expires no
     /// other one.
     pub const V0_4: Self = Self(4);
+    /// Adds no format to those of 0.4.
+    pub const V0_5: Self = Self(5);
     /// The newest version that this program can read.
-    pub const NEWEST: Self = Self::V0_4;
+    pub const NEWEST: Self = Self::V0_5;
     /// The version before, which the previous release wrote.
-    pub const PREVIOUS: Self = Self::V0_3;
+    pub const PREVIOUS: Self = Self::V0_4;
 
     /// Reads the number from a message or a file. Programs of the first version leave it out, which reads as 0.
     pub fn from_number(number: u32) -> Self {

@@ -38,7 +38,8 @@ struct SourceCluster<'a> {
 
 pub(crate) async fn play(bed: &Testbed) -> Checked {
     let nodes = bed.pick(&[3, 4, 4, 5]);
-    let version = bed.pick(&[ClusterVersion::V0_2, ClusterVersion::PREVIOUS, ClusterVersion::NEWEST]);
+    let version =
+        bed.pick(&[ClusterVersion::V0_2, ClusterVersion::V0_3, ClusterVersion::PREVIOUS, ClusterVersion::NEWEST]);
     let cluster = TestCluster::start(bed, "source", ClusterPlan::draw(bed, nodes, 3, version)).await?;
     let load = Workload::begin(&cluster).await?;
     let source = SourceCluster { bed, cluster, load, needs_upgrade: Cell::new(version < ClusterVersion::NEWEST) };

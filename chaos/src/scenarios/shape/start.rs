@@ -11,12 +11,13 @@ use super::{Mixed, NEAR, Shape, upgrade};
 use crate::cluster::{HaltPolicy, ReleaseDraw, SimCluster, SimSettings, settings};
 use crate::scenarios::formation;
 
-/// Returns the older release of a seed: 0.1 for odd ones, 0.2 for multiples of 4, and else the previous one. A cluster
-/// may write the first formats under any release, since only an operator raises its version.
+/// Returns the older release of a seed: 0.1 for odd ones, 0.2 for multiples of 4, and else 0.3 and the previous one in
+/// turns. A cluster may write the first formats under any release, since only an operator raises its version.
 pub(crate) fn older_release(seed: u64) -> ClusterVersion {
-    match seed % 4 {
-        0 => ClusterVersion::V0_2,
-        2 => ClusterVersion::PREVIOUS,
+    match seed % 8 {
+        0 | 4 => ClusterVersion::V0_2,
+        2 => ClusterVersion::V0_3,
+        6 => ClusterVersion::PREVIOUS,
         _ => ClusterVersion::V0_1,
     }
 }
