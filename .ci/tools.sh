@@ -5,6 +5,11 @@
 MERIDIAN_TEST_TOOLS=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/tools")
 export MERIDIAN_TEST_TOOLS PYTHONPYCACHEPREFIX=$MERIDIAN_TEST_TOOLS/pycache
 
+# The profile of cargo that MERIDIAN_PROFILE names, or else `release`, and the folder of its binaries.
+PROFILE=${MERIDIAN_PROFILE:-release}
+# shellcheck disable=SC2034  # for the scripts that source this
+PROFILE_FOLDER=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/${PROFILE/#dev/debug}")
+
 # use_python: puts a Python with the packages of all checks on the PATH.
 use_python() {
     local files=(.ci/requirements.txt tests/requirements.txt deploy/test/requirements.txt)

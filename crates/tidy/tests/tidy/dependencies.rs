@@ -44,7 +44,8 @@ fn each_dependency_has_a_reason() {
 
 #[test]
 fn each_dependency_is_used() {
-    let used: BTreeSet<String> = edges::members().into_iter().flat_map(|p| p.dependencies).map(|d| d.name).collect();
+    let dependencies = edges::members().into_iter().flat_map(|package| package.dependencies);
+    let used: BTreeSet<String> = dependencies.map(|dependency| dependency.rename.unwrap_or(dependency.name)).collect();
     let declared = declared(&parse("Cargo.toml"));
     let unused: Vec<String> = declared.into_keys().filter(|name| !used.contains(name)).collect();
     assert_none("in [workspace.dependencies] and used by no crate", &unused);

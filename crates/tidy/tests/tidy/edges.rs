@@ -78,8 +78,8 @@ fn each_library_is_used_through_its_door() {
     let doors = tree::table(&tree::read("ARCHITECTURE.md"), "Doors");
     assert!(!doors.is_empty(), "ARCHITECTURE.md has lost its table of doors");
     let mut found = Vec::new();
-    // `features` has no code that could use a library.
-    for package in members().into_iter().filter(|package| short(&package.name) != "features") {
+    // `features` and `shipped-features` have no code that could use a library.
+    for package in members().into_iter().filter(|package| !package.name.ends_with("-features")) {
         let from = short(&package.name).to_owned();
         for cells in &doors {
             let libraries = tree::quoted(&cells[0]);
@@ -99,7 +99,7 @@ fn each_library_is_used_through_its_door() {
 #[test]
 fn only_tests_and_chaos_simulate() {
     let mut found = Vec::new();
-    let simulates = |feature: &String| feature.contains("sim") || feature.contains("mutants");
+    let simulates = |feature: &String| feature.split('/').any(|name| name == "sim" || name == "mutants");
     for package in members() {
         let from = short(&package.name);
         for dependency in package.dependencies.iter().filter(|d| d.kind != DependencyKind::Development) {
@@ -112,6 +112,18 @@ fn only_tests_and_chaos_simulate() {
         }
     }
     assert_none("the features `sim` and `mutants` outside tests and chaos", &found);
+}
+
+/// A library without unit tests saves their binary. A test that is added to it would then never run.
+#[test]
+fn no_unit_test_lacks_its_binary() {
+    let mut found = Vec::new();
+    for package in members().into_iter().filter(|package| package.targets.iter().any(|one| one.is_lib() && !one.test)) {
+        let sources = format!("crates/{}/src/", short(&package.name));
+        let files = tree::rust_files().filter(|file| file.path.starts_with(&sources));
+        found.extend(files.filter(|file| file.text.contains("cfg(test)")).map(|file| file.path));
+    }
+    assert_none("tests in a crate whose manifest says `test = false`", &found);
 }
 
 #[test]

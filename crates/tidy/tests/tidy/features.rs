@@ -1,4 +1,4 @@
-//! Tests of the features that cargo resolves: one set for all tests, and no simulation in the binary that ships.
+//! Tests of the features that cargo resolves: one set for all builds, and no simulation in the binaries that ship.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -29,10 +29,31 @@ fn tests_of_one_package_have_the_features_of_the_workspace() {
     assert_none(rule, &found);
 }
 
+/// The binaries have no more than the features of the workspace, so any other line has fewer.
 #[test]
-fn the_binary_that_ships_cannot_simulate() {
+fn the_binaries_that_ship_share_their_libraries_with_the_tests() {
+    let workspace = resolved(&["--workspace"]);
+    let builds: [&[&str]; 3] = [
+        &["--package=meridian-cli"],
+        &["--package=meridian-cli", "--no-default-features"],
+        &["--package=meridian-connect"],
+    ];
+    let mut found = Vec::new();
+    for build in builds {
+        let shipped = resolved(&[&["--edges=normal,build"], build].concat());
+        let libraries = shipped.difference(&workspace).filter(|line| !line.starts_with("meridian-"));
+        found.extend(libraries.map(|line| format!("{build:?}: {line}")));
+    }
+    let rule = "compiled again by another build: turn on the missing features in crates/shipped-features \
+                (`cargo tree --workspace -e features -i NAME` shows them)";
+    assert_none(rule, &found);
+}
+
+#[test]
+fn the_binaries_that_ship_cannot_simulate() {
     assert_eq!(simulating("meridian-chaos").len(), 2, "`env` and `types` have these features");
     assert_none("in the binary that ships", &simulating("meridian-cli"));
+    assert_none("in the binary that ships", &simulating("meridian-connect"));
 }
 
 #[test]

@@ -64,9 +64,10 @@ impl Rules<'_> {
 
     /// True if a file may hold state of the whole process. Besides `crates/env` there are two such files: the clock of
     /// a simulation, because all its nodes must see the same time, and the planted fault, because all its nodes must
-    /// have it.
+    /// have it. The test of costs counts for the whole process, too.
     fn owns_the_process(&self) -> bool {
-        self.path.starts_with("crates/env/") || ["chaos/src/time.rs", "crates/types/src/mutant.rs"].contains(&self.path)
+        let owners = ["crates/env/", "chaos/src/time.rs", "crates/types/src/mutant.rs", "cli/tests/costs/"];
+        owners.iter().any(|owner| self.path.starts_with(owner))
     }
 }
 
