@@ -21,8 +21,8 @@ use meridian_trial::DATABASE;
 use meridian_trial::real::{form, on_a_cluster, say};
 use meridian_types::Timestamp;
 
-use crate::line::{Asks, Here, Line};
-use crate::page::Page;
+use self::line::{Asks, Here, Line};
+use self::page::Page;
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{variable} is no number")))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meridian_model::{AnswerRow, Question};
 use meridian_types::{Timestamp, Value};
 
-use crate::line::Shown;
+use crate::commands::line::Shown;
 
 /// Cells of a row by column, without the empty ones.
 type Cells = BTreeMap<String, String>;

@@ -3,7 +3,7 @@
 
 use meridian_trial::DATABASE;
 
-use crate::run;
+use crate::commands::run;
 
 /// Runs a command that must end with `code`, and returns its output.
 fn ends(server: &str, args: &[&str], stdin: &str, code: i32) -> String {

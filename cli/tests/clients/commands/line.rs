@@ -10,8 +10,8 @@ use meridian_env::Rng;
 use meridian_model::{Delete, Question, Row, TagTest, Text, one_of};
 use meridian_types::{TimeRange, Timestamp};
 
-use crate::page::{Flag, Page};
-use crate::world::{HOUR, HOURS, KEPT_HOURS, MEASUREMENTS, TAG_VALUES, TAGS, hours_ago};
+use crate::commands::page::{Flag, Page};
+use crate::commands::world::{HOUR, HOURS, KEPT_HOURS, MEASUREMENTS, TAG_VALUES, TAGS, hours_ago};
 
 /// Probabilities that a flag is there, and that a typed word has a mistake.
 const FLAG: f64 = 0.3;

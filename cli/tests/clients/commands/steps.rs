@@ -4,7 +4,7 @@ use meridian_env::Rng;
 use meridian_trial::DATABASE;
 use meridian_types::Timestamp;
 
-use crate::run;
+use crate::commands::run;
 
 const MINUTE: i64 = 60_000_000_000;
 const HOSTS: i64 = 20;

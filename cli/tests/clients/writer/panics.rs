@@ -13,7 +13,7 @@ use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, Timestamp};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{DATABASE, Operator, SERIES, all_stored, patience, router, three_nodes, until, write};
+use super::{DATABASE, Operator, SERIES, all_stored, patience, router, three_nodes, until, write};
 
 /// Words of the failure that a panic becomes.
 const BUG: &str = "hit a bug";

@@ -201,6 +201,11 @@ impl SimDisk {
         self.state.lock().used_bytes()
     }
 
+    /// Returns the memory that holds the synced content of all files.
+    pub fn memory_bytes(&self) -> u64 {
+        self.state.lock().names.values().map(|node| node.lock().durable_capacity()).sum()
+    }
+
     /// True if there is no space for another page.
     pub fn is_full(&self) -> bool {
         let state = self.state.lock();

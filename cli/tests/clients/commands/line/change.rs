@@ -7,8 +7,8 @@ use flate2::write::GzEncoder;
 use meridian_model::{Delete, one_of};
 
 use super::{Asks, Draft, HOURS, KEPT_HOURS};
-use crate::page::{Flag, Page};
-use crate::world;
+use crate::commands::page::{Flag, Page};
+use crate::commands::world;
 
 impl Draft<'_> {
     pub(super) fn delete(&mut self, page: &Page, typed: &mut Vec<Vec<String>>) -> Asks {

@@ -4,8 +4,8 @@ use meridian_model::{Aggregate, Compare, Question, ValueTest, Window, one_of, so
 use meridian_types::{FieldType, Value};
 
 use super::{Asks, Draft, HOUR, HOURS, NEEDS, Shown};
-use crate::page::{Flag, Page};
-use crate::world::{FIELDS, TAGS, value};
+use crate::commands::page::{Flag, Page};
+use crate::commands::world::{FIELDS, TAGS, value};
 
 impl Draft<'_> {
     pub(super) fn query(&mut self, page: &Page, typed: &mut Vec<Vec<String>>) -> Asks {

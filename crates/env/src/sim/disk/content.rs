@@ -62,6 +62,10 @@ impl Content {
         &self.durable
     }
 
+    pub(super) fn durable_capacity(&self) -> u64 {
+        self.durable.capacity() as u64
+    }
+
     pub(super) fn len(&self) -> u64 {
         self.pending.iter().map(Write::end).fold(self.durable.len() as u64, u64::max)
     }

@@ -1,0 +1,167 @@
+//! Budgets for the cost of common work, in counts that hardly depend on the machine or on optimization.
+//!
+//! `cargo test -p meridian-cli --test costs -- --nocapture` prints the counts. docs/internals/profiling.md says what
+//! they include. A change that lowers a count also lowers its budget here.
+#![expect(clippy::print_stdout, reason = "a developer reads the counts")]
+
+mod allocator; // counts allocations
+mod cluster; // the simulated cluster, and its counters
+mod requests; // the data and the requests of each workload
+mod sql_worker; // runs SQL in step with the simulation
+
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use self::Counter::{Allocations, Entries, LiveBytes, Polls, SocketWrites, Syncs};
+use crate::cluster::{CountedCluster, Counts, WINDOW};
+use crate::requests::{Client, QUERY_ROWS, SAMPLES_PER_REQUEST, SMALL_ROWS};
+
+/// Requests that arrive together in a round of small writes.
+const ROUND_REQUESTS: u32 = 8;
+/// Series whose memory is measured, and the scrapes that each gets.
+const SERIES: u32 = 20_000;
+const SCRAPES: u32 = 4;
+/// A count that is more than one below this share of its budget fails too, so that a gain cannot be lost unnoticed.
+const USED_SHARE_MIN: f64 = 0.85;
+
+const IDLE_SECOND: Budget = Budget {
+    work: "a second of an idle cluster",
+    rows: None,
+    limits: &[(Entries, 0.0), (Syncs, 1.0), (SocketWrites, 190.0), (Polls, 1_320.0), (Allocations, 8_600.0)],
+};
+const SMALL_WRITES: Budget = Budget {
+    work: "a round of small writes",
+    rows: Some(ROUND_REQUESTS * SMALL_ROWS),
+    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 35.0), (Polls, 530.0), (Allocations, 3_560.0)],
+};
+const REMOTE_WRITE: Budget = Budget {
+    work: "a request of remote write",
+    rows: Some(SAMPLES_PER_REQUEST),
+    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 32.5), (Polls, 730.0), (Allocations, 2_450.0)],
+};
+const INFLUXQL_QUERY: Budget = Budget {
+    work: "a short query in InfluxQL",
+    rows: Some(QUERY_ROWS),
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 10.8), (Polls, 36.0), (Allocations, 735.0)],
+};
+const SQL_QUERY: Budget = Budget {
+    work: "a short query in SQL",
+    rows: Some(QUERY_ROWS),
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 32.0), (Polls, 64.0), (Allocations, 4_700.0)],
+};
+const SERIES_IN_MEMORY: Budget = Budget {
+    work: "a series in memory",
+    rows: Some(1),
+    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 23.5), (LiveBytes, 880.0)],
+};
+
+/// A kind of cost. Each is the sum over three nodes, a router and its SQL worker.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Counter {
+    /// Entries of Raft, each counted once and not for each replica.
+    Entries,
+    Syncs,
+    SocketWrites,
+    Polls,
+    Allocations,
+    LiveBytes,
+}
+
+/// The highest counts that one unit of work may have.
+struct Budget {
+    work: &'static str,
+    /// Rows or series in the unit. One more event for each of them must break the budget.
+    rows: Option<u32>,
+    limits: &'static [(Counter, f64)],
+}
+
+impl Budget {
+    /// Prints the counts, and returns a line for each that does not fit its limit.
+    fn violations(&self, counts: &Counts) -> Vec<String> {
+        let mut violations = Vec::new();
+        for &(counter, limit) in self.limits {
+            let count = counts[&counter];
+            let line = format!("{}: {counter:?} {count:.2}, budget {limit}", self.work);
+            println!("{line}");
+            let hides_a_row = counter != LiveBytes && self.rows.is_some_and(|rows| count + f64::from(rows) <= limit);
+            if count > limit {
+                violations.push(format!("{line}: remove the new cost"));
+            } else if count + 1.0 < limit * USED_SHARE_MIN || hides_a_row {
+                violations.push(format!("{line}: lower the budget to a little above the count"));
+            }
+        }
+        violations
+    }
+}
+
+/// One test has all budgets, because the counters are those of the process.
+#[test]
+fn common_work_stays_within_its_budget() {
+    let violations = cluster::simulate(async |cluster| {
+        let client = Client::new(&cluster.env);
+        let measured = [
+            (IDLE_SECOND, cluster.idle_second.clone()),
+            (SMALL_WRITES, small_writes(&cluster, &client).await),
+            (INFLUXQL_QUERY, query(&cluster, &client, "/query").await),
+            (SQL_QUERY, query(&cluster, &client, "/api/v3/query_sql").await),
+            (REMOTE_WRITE, remote_write(&cluster, &client).await),
+            (SERIES_IN_MEMORY, series_in_memory(&cluster, &client).await),
+        ];
+        Vec::from_iter(measured.iter().flat_map(|(budget, counts)| budget.violations(counts)))
+    });
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
+
+async fn small_writes(cluster: &CountedCluster, client: &Client) -> Counts {
+    let round = |number| Vec::from_iter((0..ROUND_REQUESTS).map(|sender| requests::small_write(sender, number)));
+    let send_together = async |round: Vec<_>| {
+        join_all(round.into_iter().map(|request| client.write(request))).await;
+    };
+    repeated(cluster, 50, round, send_together).await
+}
+
+async fn remote_write(cluster: &CountedCluster, client: &Client) -> Counts {
+    repeated(cluster, 20, |scrape| requests::remote_write(0, scrape), async |request| client.write(request).await).await
+}
+
+async fn query(cluster: &CountedCluster, client: &Client, path: &str) -> Counts {
+    client.write(requests::queried_rows()).await;
+    repeated(cluster, 50, |_| requests::short_query(path), async |request| client.query(request).await).await
+}
+
+/// Returns the cost of an operation once connections are open, series are known and buffers have grown.
+async fn repeated<T>(
+    cluster: &CountedCluster,
+    operations: u32,
+    prepare: impl Fn(u32) -> T,
+    send: impl AsyncFn(T),
+) -> Counts {
+    const WARM_UP_OPERATIONS: u32 = 5;
+    let clock = &cluster.env.clock;
+    for number in 0..WARM_UP_OPERATIONS {
+        send(prepare(number)).await;
+    }
+    clock.sleep(Duration::from_secs(1)).await;
+    let prepared = Vec::from_iter((WARM_UP_OPERATIONS..).take(operations as usize).map(prepare));
+    let work = async {
+        for operation in prepared {
+            tokio::join!(send(operation), clock.sleep(WINDOW / (2 * operations)));
+        }
+    };
+    cluster.measure(operations, work).await
+}
+
+/// Returns the cost of a new series with its first samples, in the router and on three replicas.
+async fn series_in_memory(cluster: &CountedCluster, client: &Client) -> Counts {
+    let hosts = 1..=SERIES / SAMPLES_PER_REQUEST;
+    let scrape = |scrape| hosts.clone().map(move |host| requests::remote_write(host, scrape));
+    // The bodies outlive the measurement. Otherwise their memory would count as given back.
+    let requests = Vec::from_iter((0..SCRAPES).flat_map(scrape));
+    let work = async {
+        for request in &requests {
+            client.write(request.clone()).await;
+        }
+    };
+    cluster.measure(SERIES, work).await
+}
