@@ -6,7 +6,7 @@ BUILD_FOLDER=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 export BUILD_FOLDER
 
 # The exit code of a step that lacks what it would check. The table says so, and the run goes on.
-SKIPPED=77
+export SKIPPED=77
 
 steps=()
 declare -A limits commands predecessors started minutes results
