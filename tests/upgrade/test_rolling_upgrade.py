@@ -3,7 +3,7 @@
 No write may fail after its repetitions, none may take a second, and all must be there. Needs MERIDIAN_OLD_BIN and MERIDIAN_BIN, binaries of
 two releases that follow each other, and that of 0.2 in MERIDIAN_0_2_BIN:
 
-    MERIDIAN_0_2_BIN=... MERIDIAN_OLD_BIN=... MERIDIAN_BIN=... tests/run upgrade
+    MERIDIAN_0_2_BIN=... MERIDIAN_0_3_BIN=... MERIDIAN_OLD_BIN=... MERIDIAN_BIN=... tests/run upgrade
 """
 
 import http.client
