@@ -251,11 +251,12 @@ impl Status {
     /// Releases of the nodes, and the cluster version by which they write.
     fn versions(&self) -> String {
         let mut running: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for node in self.record.nodes.iter().filter(|node| node.reachable) {
-            running.entry(node.version.as_deref().unwrap_or("0.1")).or_default().push(&node.id);
+        for node in &self.record.nodes {
+            let version = if node.reachable { node.version.as_deref().unwrap_or("0.1") } else { "unknown" };
+            running.entry(version).or_default().push(&node.id);
         }
         let running: Vec<String> = match running.len() {
-            0 => return String::new(),
+            _ if self.record.nodes.iter().all(|node| !node.reachable) => return String::new(),
             1 => running.keys().map(|version| format!("all nodes run {version}")).collect(),
             _ => running.iter().map(|(version, nodes)| format!("{version} on {}", nodes.join(", "))).collect(),
         };

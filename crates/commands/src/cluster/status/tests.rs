@@ -90,6 +90,16 @@ fn a_cluster_in_trouble_is_shown_as_it_is() {
 }
 
 #[test]
+fn a_silent_node_is_not_said_to_run_the_release_of_the_others() {
+    let mut reply = cluster();
+    reply.nodes.remove(1);
+    let summary = Status::from(reply.clone()).summary();
+    assert!(summary.contains("versions: 0.2.0 on n1, n4, unknown on n3;"), "{summary}");
+    reply.nodes.remove(1);
+    assert!(Status::from(reply).summary().contains("versions: all nodes run 0.2.0;"));
+}
+
+#[test]
 fn a_node_that_is_down_and_has_no_vote_does_not_count() {
     let mut nodes: Vec<_> = (1..8).map(|id| node_at(id, "a", "refused", vec![])).collect();
     for (id, role) in [(1, "leader"), (2, "follower"), (3, "follower")] {
