@@ -133,8 +133,10 @@ def main(revision: str) -> None:
     if not files:
         sys.exit(f"error: nothing has changed since {revision}: name an earlier commit")
     reach = Repository().reach(files)
-    for names in (reach.packages, reach.topics, reach.steps):
-        print(*sorted(names))
+    print(*sorted(reach.packages))
+    print(*sorted(reach.topics))
+    # The longest step begins first.
+    print(*sorted(reach.steps, key=lambda step: (step != "released", step)))
 
 
 if __name__ == "__main__":
