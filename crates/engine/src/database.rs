@@ -17,6 +17,7 @@ use crate::index::series_list::SeriesList;
 use crate::layouts::{Layout, Layouts};
 use crate::manifest::DatabaseState;
 use crate::memtable::SharedBuffers;
+use crate::memtable::time_lists::TimeListIndex;
 use crate::tags::SeriesCounts;
 
 #[derive(Debug, Default)]
@@ -25,6 +26,7 @@ pub(crate) struct Database {
     /// Series that were written to since the last flush began.
     pub(crate) memtable_series: Vec<SeriesNumber>,
     pub(crate) buffers: SharedBuffers,
+    pub(crate) time_index: TimeListIndex,
     /// Counts only what is in the memtable, without the bytes of `buffers`.
     pub(crate) stats: Stats,
     /// Rows before this time are expired.
@@ -39,8 +41,14 @@ impl Database {
     pub(crate) fn unlist_gone(&mut self, gone: &RoaringBitmap) {
         self.memtable_series.retain(|number| !gone.contains(number.0));
         if self.memtable_series.is_empty() {
-            self.buffers = SharedBuffers::default();
+            self.take_buffers();
         }
+    }
+
+    /// Takes the buffers out. No series may have rows in them any longer.
+    pub(crate) fn take_buffers(&mut self) -> SharedBuffers {
+        self.time_index = TimeListIndex::default();
+        std::mem::take(&mut self.buffers)
     }
 
     /// Returns the part that the manifest stores.

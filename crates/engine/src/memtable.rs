@@ -1,24 +1,32 @@
 //! The places of rows in the memtable. The first rows of a series go to the row buffer of its database. Single
-//! numbers that keep coming move to a `SampleStream`. If there are many other rows, or rows that neither can
-//! hold, all move to a `Series` of their own. A series without rows has none of these.
+//! numbers that keep coming move to `ScrapedSamples` if other series have the same times, and else to a `SampleStream`.
+//! If there are many other rows, or rows that none of these can hold, all move to a `Series` of their own. A series
+//! without rows has none of these.
 //!
 //! Answers never depend on the place.
 
 pub(crate) mod frozen;
+pub(crate) mod paged_list;
+pub(crate) mod records;
 pub(crate) mod row_buffer;
 pub(crate) mod sample_stream;
+pub(crate) mod scraped_samples;
 pub(crate) mod series;
 pub(crate) mod small_series;
 pub(crate) mod small_series_rows;
 pub(crate) mod tail;
+pub(crate) mod time_lists;
 
-use meridian_types::{SeriesNumber, TimeRange};
+use meridian_types::{FieldType, SeriesNumber, TimeRange};
 use triomphe::Arc;
 
+use self::records::SegmentBuffer;
 use self::row_buffer::{LIST_WORDS_MAX, RowBuffer, RowList};
-use self::sample_stream::{STREAM_BYTES, SampleStream, SegmentBuffer};
+use self::sample_stream::{STREAM_BYTES, SampleStream};
+use self::scraped_samples::ScrapedSamples;
 use self::series::Series;
-use self::tail::overlaps;
+use self::tail::{Tail, overlaps};
+use self::time_lists::TimeLists;
 use crate::chunk::{Chunk, contains};
 use crate::engine::CHUNK_ROWS_MAX;
 use crate::read::parts::Extent;
@@ -33,12 +41,13 @@ pub(crate) const BUFFERED_SAMPLES_MAX: usize = 3;
 pub(crate) struct SharedBuffers {
     pub(crate) rows: RowBuffer,
     pub(crate) segments: SegmentBuffer,
+    pub(crate) times: TimeLists,
 }
 
 impl SharedBuffers {
     /// Returns the bytes of their memory.
     pub(crate) fn bytes(&self) -> u64 {
-        self.rows.bytes() + self.segments.bytes()
+        self.rows.bytes() + self.segments.bytes() + self.times.bytes()
     }
 }
 
@@ -54,9 +63,12 @@ pub(crate) enum MemtableRows {
         rounds: u8,
     },
     Buffered(RowList),
+    Scraped(ScrapedSamples),
     Stream(Arc<SampleStream>),
     Own(Arc<Series>),
 }
+
+const _: () = assert!(size_of::<MemtableRows>() == 16, "each hot series has one, on each replica");
 
 impl MemtableRows {
     /// The rows of a new series.
@@ -86,7 +98,7 @@ impl MemtableRows {
         match self {
             Self::Absent { were_many: false, .. } => Some(RowList::default()),
             Self::Buffered(list) => Some(*list),
-            Self::Absent { were_many: true, .. } | Self::Stream(_) | Self::Own(_) => None,
+            Self::Absent { were_many: true, .. } | Self::Scraped(_) | Self::Stream(_) | Self::Own(_) => None,
         }
     }
 
@@ -96,18 +108,52 @@ impl MemtableRows {
         match self {
             Self::Absent { .. } => *self = Self::Own(Arc::new(Series::new(number))),
             Self::Buffered(list) => *self = Self::Own(Arc::new(Series::of_tail(number, buffers.rows.tail(*list)))),
-            Self::Stream(stream) => *self = Self::Own(Arc::new(Series::of_stream(number, stream, &buffers.segments))),
+            Self::Scraped(samples) => {
+                let field_type = buffers.times.column(samples.times()).field_type;
+                *self = Self::Own(Arc::new(self.samples_as_series(number, field_type, buffers)));
+            }
+            Self::Stream(stream) => {
+                let field_type = stream.field_type();
+                *self = Self::Own(Arc::new(self.samples_as_series(number, field_type, buffers)));
+            }
             Self::Own(_) => {}
         }
         let Self::Own(series) = self else { unreachable!("it was just made so") };
         Arc::make_mut(series)
     }
 
+    #[cold]
+    fn samples_as_series(&self, number: SeriesNumber, field_type: FieldType, buffers: &SharedBuffers) -> Series {
+        let mut words = Vec::new();
+        match self.copy_small_samples(buffers, &mut words) {
+            true => Series::of_tail(number, Tail::of_words(words, 1)),
+            false => Series::of_samples(number, self.sample_chunks(buffers, TimeRange::ALL), field_type),
+        }
+    }
+
+    /// Does what [`SampleStream::copy_if_small`] says, if the rows are kept as samples.
+    pub(crate) fn copy_small_samples(&self, buffers: &SharedBuffers, words: &mut Vec<u64>) -> bool {
+        match self {
+            Self::Scraped(samples) => samples.copy_if_small(buffers, words),
+            Self::Stream(stream) => stream.copy_if_small(&buffers.segments, words),
+            Self::Absent { .. } | Self::Buffered(_) | Self::Own(_) => false,
+        }
+    }
+
+    /// Returns the rows inside `range` in order of time, if they are kept as samples.
+    fn sample_chunks(&self, buffers: &SharedBuffers, range: TimeRange) -> Vec<Chunk> {
+        match self {
+            Self::Scraped(samples) => samples.chunks(buffers, range, CHUNK_ROWS_MAX),
+            Self::Stream(stream) => stream.chunks(&buffers.segments, range, CHUNK_ROWS_MAX),
+            Self::Absent { .. } | Self::Buffered(_) | Self::Own(_) => Vec::new(),
+        }
+    }
+
     /// Takes all rows out, for a flush.
     pub(crate) fn take(&mut self) -> Self {
         let were_many = match self {
             Self::Absent { .. } | Self::Buffered(_) => false,
-            Self::Stream(stream) => stream.rows() > BUFFERED_SAMPLES_MAX,
+            Self::Scraped(_) | Self::Stream(_) => self.len() > BUFFERED_SAMPLES_MAX as u64,
             Self::Own(series) => series.has_more_words_than(LIST_WORDS_MAX),
         };
         std::mem::replace(self, Self::Absent { were_many, rounds: 0 })
@@ -118,6 +164,7 @@ impl MemtableRows {
         match self {
             Self::Absent { .. } => 0,
             Self::Buffered(list) => list.rows() as u64,
+            Self::Scraped(samples) => samples.times().len() as u64,
             Self::Stream(stream) => stream.rows() as u64,
             Self::Own(series) => series.rows(),
         }
@@ -129,6 +176,7 @@ impl MemtableRows {
         match self {
             Self::Absent { .. } => Size::default(),
             Self::Buffered(list) => Size { points: list.points() as u64, bytes: 0 },
+            Self::Scraped(samples) => samples.size(),
             Self::Stream(stream) => Size { points: stream.rows() as u64, bytes: STREAM_BYTES },
             Self::Own(series) => series.size(),
         }
@@ -139,6 +187,7 @@ impl MemtableRows {
         match self {
             Self::Absent { .. } => None,
             Self::Buffered(list) => buffers.rows.extent(*list),
+            Self::Scraped(samples) => Some(samples.extent(&buffers.times)),
             Self::Stream(stream) => Some(stream.extent()),
             Self::Own(series) => series.extent(),
         }
@@ -154,7 +203,9 @@ impl MemtableRows {
                 Some((first, last)) if !overlaps(first, last, range) => false,
                 _ => buffers.rows.extent(*list).is_some_and(|extent| overlaps(extent.first, extent.last, range)),
             },
-            Self::Stream(stream) => overlaps(stream.extent().first, stream.extent().last, range),
+            Self::Scraped(_) | Self::Stream(_) => {
+                self.extent(buffers).is_some_and(|extent| overlaps(extent.first, extent.last, range))
+            }
             Self::Own(series) => series.overlaps(range),
         }
     }
@@ -165,11 +216,10 @@ impl MemtableRows {
             Self::Buffered(list) if self.overlaps(buffers, range) => {
                 vec![SealedChunk::Columns(Chunk::seal(&buffers.rows.tail(*list)).into())]
             }
-            Self::Stream(stream) if self.overlaps(buffers, range) => {
-                let chunks = stream.chunks(&buffers.segments, range, CHUNK_ROWS_MAX);
-                chunks.into_iter().map(|chunk| SealedChunk::Columns(chunk.into())).collect()
+            Self::Scraped(_) | Self::Stream(_) if self.overlaps(buffers, range) => {
+                self.sample_chunks(buffers, range).into_iter().map(|chunk| SealedChunk::Columns(chunk.into())).collect()
             }
-            Self::Absent { .. } | Self::Buffered(_) | Self::Stream(_) => Vec::new(),
+            Self::Absent { .. } | Self::Buffered(_) | Self::Scraped(_) | Self::Stream(_) => Vec::new(),
             Self::Own(series) => series.sealed(range),
         }
     }

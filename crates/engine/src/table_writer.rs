@@ -59,7 +59,8 @@ impl<'t> TableWriter<'t> {
 
     /// Returns the rows as samples, if streams can hold them. `types` are the column types of the measurement.
     pub(crate) fn samples(&self, types: &[FieldType], buffers: &SharedBuffers) -> Option<TableSamples<'t>> {
-        self.samples.filter(|samples| samples.has_stored_type(types) && buffers.segments.has_room())
+        let has_room = buffers.segments.has_room() && buffers.times.has_room();
+        self.samples.filter(|samples| has_room && samples.has_stored_type(types))
     }
 
     /// Appends the rows of a run to a list in a row buffer, and returns the longer list. Returns `None` and writes

@@ -18,6 +18,7 @@ mod needed;
 mod newest;
 mod pages;
 mod replaced;
+mod scrapes;
 mod shared_tables;
 mod small_series;
 mod statistics;

@@ -13,7 +13,9 @@ use crate::database::{Database, Measurement, Measurements};
 use crate::identity::MeasurementIdentity;
 use crate::index::series_list::SeriesList;
 use crate::memtable::MemtableRows;
+use crate::memtable::scraped_samples::ScrapedSamples;
 use crate::shared_table::SharedTargets;
+use crate::table_samples::SampleStore;
 use crate::table_writer::TableWriter;
 
 /// Number of runs by which prefetching is ahead. Frames with one row for each series would otherwise wait for memory
@@ -197,7 +199,7 @@ impl Engine {
     pub fn insert(&mut self, accepted: &Accepted) {
         let Accepted { database, frame, targets, written } = accepted;
         let Self { tail_rows_max, databases, series, .. } = self;
-        let Database { measurements, memtable_series, buffers, stats, .. } =
+        let Database { measurements, memtable_series, buffers, time_index, stats, .. } =
             databases.get_mut(database).expect("`accept` has made it");
         let mut cursor = series.positions.cursor();
         let with_position = |number: &SeriesNumber| (*number, cursor.get(*number).expect("accepted series are hot"));
@@ -209,15 +211,11 @@ impl Engine {
                 prefetch_series(&series.rows, positions.as_slice());
                 let (number, position) = *positions.next().expect("each run has a number");
                 let rows = &mut series.rows[position];
-                if samples.is_some_and(|samples| samples.continue_stream(rows, &mut buffers.segments, run)) {
-                    stats.points += run.rows.len() as u64;
-                    continue;
-                }
                 if rows.is_absent() {
                     memtable_series.push(number);
                 }
                 let before = rows.size();
-                if !samples.is_some_and(|samples| samples.begin_stream(rows, buffers, run)) {
+                if !samples.is_some_and(|samples| samples.append(rows, &mut SampleStore { buffers, time_index }, run)) {
                     match rows.list().and_then(|list| writer.write_to_buffer(&mut buffers.rows, list, run, types)) {
                         Some(list) => *rows = MemtableRows::Buffered(list),
                         None => writer.write(rows.make_own(number, buffers), run, types, *tail_rows_max),
@@ -375,6 +373,7 @@ fn prefetch_series(series: &[MemtableRows], left: &[(SeriesNumber, usize)]) {
     }
     let ahead = |runs: usize| Some(&series[left.get(runs)?.1]);
     match ahead(2 * PREFETCH_RUNS) {
+        Some(MemtableRows::Scraped(ScrapedSamples::Changing { cells, .. })) => prefetch_shared(&**cells),
         Some(MemtableRows::Stream(stream)) => prefetch_shared(&**stream),
         Some(MemtableRows::Own(series)) => prefetch_shared(&**series),
         _ => {}

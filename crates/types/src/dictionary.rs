@@ -57,6 +57,11 @@ impl Dictionary {
         DictionaryCode(index as u16 + 1)
     }
 
+    /// True if half of all codes are given out.
+    pub fn is_half_full(&self) -> bool {
+        self.len.load(Ordering::Relaxed) >= ENTRIES_MAX / 2
+    }
+
     /// Takes a code of this dictionary from the front of a key, and returns its entry. Returns `None` at the end of the
     /// key.
     #[inline]

@@ -12,7 +12,7 @@ use std::hash::{BuildHasher, Hash};
 
 use hashbrown::HashTable;
 use meridian_query::Matcher;
-use meridian_types::{Dictionary, MapHasher, SeriesKey, SeriesNumber};
+use meridian_types::{Dictionary, EncodedTag, MapHasher, SeriesKey, SeriesNumber};
 use roaring::RoaringBitmap;
 
 use crate::index::packed_key::{self, Coded};
@@ -20,6 +20,9 @@ use crate::index::packed_key::{self, Coded};
 /// Series in a posting list, at most. Longer lists become bitmaps. A bitmap takes less memory only if the series
 /// numbers are close to each other.
 const LIST_SERIES_MAX: usize = if cfg!(test) { 3 } else { 64 };
+
+/// Memory of an entry of the dictionary besides its text.
+const ENTRY_BYTES: usize = if cfg!(test) { 2 } else { 48 };
 
 /// A hash that tables store beside each entry. A growing table then need not read all keys, which would delay the write
 /// that made it grow.
@@ -65,7 +68,14 @@ struct TagValue {
 
 /// The series that have a value.
 #[derive(Debug)]
-enum PostingList {
+struct PostingList {
+    series: PostedSeries,
+    /// Code of the tag in the keys of later series.
+    code: Option<Coded>,
+}
+
+#[derive(Debug)]
+enum PostedSeries {
     Numbers(Vec<u32>),
     Bitmap(Box<BitmapPostings>),
 }
@@ -75,8 +85,6 @@ struct BitmapPostings {
     /// The text of the value. Most new series have values that many others have, and these are found without reading a
     /// key.
     text: Box<str>,
-    /// Code of the tag in the keys of later series.
-    code: Option<Coded>,
     numbers: RoaringBitmap,
 }
 
@@ -109,7 +117,7 @@ impl Postings {
             };
             let text_of = |first| value_of(SeriesNumber(first), tag);
             let (list, more) = values.insert((ShortHash::of(self.hasher, text), text), number.0, text_of);
-            let whole = list.and_then(|list| list.code(|| Coded::whole(encoded, dictionary)));
+            let whole = list.and_then(|list| list.code(encoded, dictionary));
             let coded = whole.or_else(|| values.name_code(|| Coded::name(encoded, dictionary)));
             packed_key::put(encoded, coded.unwrap_or(Coded::Nothing), &mut packed);
             bytes += more;
@@ -298,7 +306,10 @@ impl TagValues {
                 (Some(&mut lists[index]), size_of::<u32>())
             }
             None => {
-                lists.push(PostingList::Numbers(vec![value.list_or_series, number]));
+                lists.push(PostingList {
+                    series: PostedSeries::Numbers(vec![value.list_or_series, number]),
+                    code: None,
+                });
                 // There are no more lists than series.
                 *value = TagValue { hash: value.hash | 1, list_or_series: (lists.len() - 1) as u32 };
                 (lists.last_mut(), 2 * size_of::<PostingList>()) // the list, and its allocation
@@ -341,41 +352,50 @@ impl TagValue {
     }
 
     fn text<'t, 'k: 't>(&self, lists: &'t [PostingList], text_of: impl Fn(u32) -> &'k str) -> &'t str {
-        match self.list_index().map(|index| &lists[index]) {
+        match self.list_index().map(|index| &lists[index].series) {
             None => text_of(self.list_or_series),
-            Some(PostingList::Numbers(numbers)) => text_of(numbers[0]),
-            Some(PostingList::Bitmap(bitmap)) => &bitmap.text,
+            Some(PostedSeries::Numbers(numbers)) => text_of(numbers[0]),
+            Some(PostedSeries::Bitmap(bitmap)) => &bitmap.text,
         }
     }
 
     fn numbers<'p>(&'p self, lists: &'p [PostingList]) -> PostingsRef<'p> {
-        match self.list_index().map(|index| &lists[index]) {
+        match self.list_index().map(|index| &lists[index].series) {
             None => PostingsRef::Numbers(std::slice::from_ref(&self.list_or_series)),
-            Some(PostingList::Numbers(numbers)) => PostingsRef::Numbers(numbers),
-            Some(PostingList::Bitmap(bitmap)) => PostingsRef::Bitmap(&bitmap.numbers),
+            Some(PostedSeries::Numbers(numbers)) => PostingsRef::Numbers(numbers),
+            Some(PostedSeries::Bitmap(bitmap)) => PostingsRef::Bitmap(&bitmap.numbers),
         }
     }
 }
 
 impl PostingList {
     fn push(&mut self, number: u32, text: &str) {
-        match self {
-            Self::Numbers(numbers) if numbers.len() < LIST_SERIES_MAX => numbers.push(number),
-            Self::Numbers(numbers) => {
+        match &mut self.series {
+            PostedSeries::Numbers(numbers) if numbers.len() < LIST_SERIES_MAX => numbers.push(number),
+            PostedSeries::Numbers(numbers) => {
                 let numbers = numbers.iter().copied().chain([number]).collect();
-                *self = Self::Bitmap(Box::new(BitmapPostings { text: text.into(), code: None, numbers }));
+                self.series = PostedSeries::Bitmap(Box::new(BitmapPostings { text: text.into(), numbers }));
             }
-            Self::Bitmap(bitmap) => {
+            PostedSeries::Bitmap(bitmap) => {
                 bitmap.numbers.insert(number);
             }
         }
     }
 
-    /// Returns the code of a tag that is common enough for a bitmap. `add` gives it one.
-    fn code(&mut self, add: impl FnOnce() -> Option<Coded>) -> Option<Coded> {
-        let Self::Bitmap(bitmap) = self else { return None };
-        bitmap.code = bitmap.code.or_else(add);
-        bitmap.code
+    /// Returns the code of a tag. It gets one once earlier keys have spent as much on its value as an entry takes, so a
+    /// long value gets it sooner. Half of the dictionary is kept for tags that are common enough for a bitmap.
+    fn code(&mut self, tag: EncodedTag<'_>, dictionary: &Dictionary) -> Option<Coded> {
+        let pays = || match &self.series {
+            PostedSeries::Numbers(numbers) => {
+                let [name, value] = tag.parts().map(<[u8]>::len);
+                (numbers.len() - 1) * value >= ENTRY_BYTES + name + value && !dictionary.is_half_full()
+            }
+            PostedSeries::Bitmap(_) => true,
+        };
+        if self.code.is_none() && pays() {
+            self.code = Coded::whole(tag, dictionary);
+        }
+        self.code
     }
 }
 

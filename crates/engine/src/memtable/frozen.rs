@@ -85,7 +85,7 @@ impl Engine {
             let taken = Size { points: db.stats.points, bytes: db.stats.row_bytes };
             db.stats.replace(taken, Size::default());
             size = size + taken + Size { points: 0, bytes: db.buffers.bytes() };
-            rows.insert(*id, FrozenRows { series, buffers: std::mem::take(&mut db.buffers) });
+            rows.insert(*id, FrozenRows { series, buffers: db.take_buffers() });
         }
         self.live.optimize();
         let measurements = self.databases.values().flat_map(|db| db.measurements.values());
@@ -161,8 +161,8 @@ impl FrozenRows {
     pub(crate) fn span(&self) -> Option<(i64, i64)> {
         let own = self.series.iter().filter_map(|series| match &series.rows {
             MemtableRows::Own(series) => series.span(),
-            MemtableRows::Stream(stream) => Some((stream.extent().first, stream.extent().last)),
-            _ => None,
+            MemtableRows::Buffered(_) => None,
+            rows => rows.extent(&self.buffers).map(|extent| (extent.first, extent.last)),
         });
         own.chain(self.buffers.rows.span()).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }

@@ -10,8 +10,6 @@ use meridian_types::{FieldType, SeriesNumber, TimeRange, ValueRef};
 
 use crate::block::{BlockWriter, EncodedChunk, Projection};
 use crate::chunk::Chunk;
-use crate::engine::CHUNK_ROWS_MAX;
-use crate::memtable::sample_stream::{SampleStream, SegmentBuffer};
 use crate::memtable::tail::Tail;
 use crate::read::parts::Extent;
 use crate::rows::TableRows;
@@ -48,15 +46,11 @@ impl Series {
         Self { number, sealed: None, tail }
     }
 
-    /// Makes a series with the samples of a stream.
-    pub(crate) fn of_stream(number: SeriesNumber, stream: &SampleStream, segments: &SegmentBuffer) -> Self {
-        let mut words = Vec::new();
-        if stream.copy_if_small(segments, &mut words) {
-            return Self::of_tail(number, Tail::of_words(words, 1));
-        }
+    /// Makes a series with chunks that have one column, of this type.
+    pub(crate) fn of_samples(number: SeriesNumber, chunks: Vec<Chunk>, field_type: FieldType) -> Self {
         let mut series = Self::new(number);
-        for chunk in stream.chunks(segments, TimeRange::ALL, CHUNK_ROWS_MAX) {
-            series.push_sealed(encoded(chunk, &|_| stream.field_type()));
+        for chunk in chunks {
+            series.push_sealed(encoded(chunk, &|_| field_type));
         }
         series
     }

@@ -31,12 +31,11 @@ impl SmallSeries {
             MemtableRows::Buffered(list) if list.rows() > 0 && BlockWriter::is_small(list.rows(), 0) => {
                 buffers.rows.copy_rows(*list, &mut self.words).then_some(1)
             }
-            MemtableRows::Stream(stream) => stream.copy_if_small(&buffers.segments, &mut self.words).then_some(1),
             MemtableRows::Own(series) => series.small_tail().map(|tail| {
                 self.words.extend_from_slice(tail.words());
                 tail.mask_words()
             }),
-            _ => None,
+            rows => rows.copy_small_samples(buffers, &mut self.words).then_some(1),
         };
         let Some(mask_words) = mask_words else {
             self.words.truncate(start);

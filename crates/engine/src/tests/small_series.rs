@@ -133,7 +133,7 @@ fn places(engine: &Engine) -> [char; 2] {
     [0, 1].map(|at| match engine.series.rows[at] {
         MemtableRows::Absent { .. } => '-',
         MemtableRows::Buffered(_) => 'b',
-        MemtableRows::Stream(_) => 's',
+        MemtableRows::Scraped(_) | MemtableRows::Stream(_) => 's',
         MemtableRows::Own(_) => 'o',
     })
 }
