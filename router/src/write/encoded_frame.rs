@@ -1,8 +1,6 @@
 //! A frame on its way to a shard, with the cached series in it. They learn their numbers from the shard's answer, and
 //! give their keys if the shard asks for them. Pure.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use meridian_frame::Frame;
 use meridian_types::{SeriesNumber, ShardId, Timestamp};
@@ -28,7 +26,7 @@ pub(crate) struct EncodedFrame {
 pub(super) enum FrameSeries {
     /// Those of its runs, in order, each with its number if the frame has that instead of the key. Empty for rows that
     /// came with their keys.
-    Runs(Vec<(Arc<CachedSeries>, Option<SeriesNumber>)>),
+    Runs(Vec<(CachedSeries, Option<SeriesNumber>)>),
     Samples(FrameSamples),
 }
 
@@ -40,7 +38,7 @@ impl EncodedFrame {
 
     /// Stores the numbers that the shard has answered for the series that the frame names by key.
     pub(crate) fn learn(&self, shard: ShardId, numbers: &[SeriesNumber]) {
-        let learn = |(number, series): (&SeriesNumber, &Arc<CachedSeries>)| series.learn(shard, *number);
+        let learn = |(number, series): (&SeriesNumber, &CachedSeries)| series.learn(shard, *number);
         match &self.series {
             FrameSeries::Runs(runs) => {
                 let keyed = runs.iter().filter(|(_, number)| number.is_none()).map(|(series, _)| series);
@@ -68,7 +66,7 @@ impl EncodedFrame {
             for row in run.rows.clone() {
                 let fields = table.fields().iter().filter_map(|field| Some((&*field.name, field.get(row)?)));
                 let (fields, time) = (&fields.collect::<Vec<_>>(), Timestamp::new(table.times()[row]).ok()?);
-                let (measurement, series) = (series.measurement.as_str(), Series::Cached(series));
+                let (measurement, series) = (series.measurement(), Series::Cached(series));
                 batch.push(&Row { measurement, series, time: Some(time), fields, shape: 0 }, time, None).ok()?;
             }
         }

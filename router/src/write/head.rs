@@ -20,42 +20,32 @@ const COUNTED_MAX: usize = 1 << 16;
 const DICTIONARY_BYTES_MAX: usize = 4 << 20;
 
 /// Measurement and tags as they are written in a line, or the labels of a sample. The first byte tells which.
-#[derive(Debug)]
-pub(super) struct Head {
-    bytes: Box<[u8]>,
-    /// `None` if the bytes are the text itself.
-    dictionary: Option<Arc<Dictionary>>,
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Head<'a> {
+    pub(super) bytes: &'a [u8],
+    /// `None` if the bytes are the text itself, which is the fastest to compare.
+    pub(super) dictionary: Option<&'a Dictionary>,
 }
 
-impl Head {
-    /// Keeps a text as it is, which is the fastest to compare.
-    pub(super) fn plain(text: &[u8]) -> Self {
-        Self { bytes: text.into(), dictionary: None }
-    }
-
-    /// Returns the bytes that it has in memory.
-    pub(super) fn bytes(&self) -> &[u8] {
-        &self.bytes
-    }
-
+impl<'a> Head<'a> {
     /// True if this is its text.
     #[inline]
-    pub(super) fn is(&self, text: &[u8]) -> bool {
-        let Some(dictionary) = &self.dictionary else { return *self.bytes == *text };
-        let rest = pieces(&self.bytes, dictionary).try_fold(text, <[u8]>::strip_prefix);
+    pub(super) fn is(self, text: &[u8]) -> bool {
+        let Some(dictionary) = self.dictionary else { return *self.bytes == *text };
+        let rest = pieces(self.bytes, dictionary).try_fold(text, <[u8]>::strip_prefix);
         rest.is_some_and(<[u8]>::is_empty)
     }
 
     /// Returns its text.
-    pub(super) fn text(&self) -> Cow<'_, [u8]> {
-        match &self.dictionary {
-            None => Cow::Borrowed(&self.bytes),
-            Some(dictionary) => Cow::Owned(pieces(&self.bytes, dictionary).collect::<Vec<_>>().concat()),
+    pub(super) fn text(self) -> Cow<'a, [u8]> {
+        match self.dictionary {
+            None => Cow::Borrowed(self.bytes),
+            Some(dictionary) => Cow::Owned(pieces(self.bytes, dictionary).collect::<Vec<_>>().concat()),
         }
     }
 
     /// Parses the series key. Returns `None` if the head is invalid.
-    pub(super) fn key(&self) -> Option<SeriesKey> {
+    pub(super) fn key(self) -> Option<SeriesKey> {
         match &*self.text() {
             text @ [labels::FIRST_BYTE, ..] => labels::series_key(text).ok(),
             text => Some(line_protocol::series(std::str::from_utf8(text).ok()?).ok()?.key),
@@ -79,7 +69,7 @@ fn pieces<'a>(mut packed: &'a [u8], dictionary: &'a Dictionary) -> impl Iterator
 /// Packs heads, and learns from them which pieces are common.
 #[derive(Debug)]
 pub(super) struct HeadPacker {
-    dictionary: Arc<Dictionary>,
+    pub(super) dictionary: Arc<Dictionary>,
     seen: SeenPieces,
 }
 
@@ -99,7 +89,8 @@ impl HeadPacker {
         Self { dictionary: Arc::default(), seen }
     }
 
-    pub(super) fn pack(&mut self, text: &[u8]) -> Head {
+    /// Returns the bytes of a packed head.
+    pub(super) fn pack(&mut self, text: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(text.len());
         if text.first() == Some(&labels::FIRST_BYTE) {
             labels::split(text).for_each(|(label, value_start)| self.put_tag(label, value_start, &mut bytes));
@@ -108,7 +99,7 @@ impl HeadPacker {
                 self.put_tag(tag, tag.iter().position(|byte| *byte == b'=').map_or(0, |sign| sign + 1), &mut bytes);
             }
         }
-        Head { bytes: bytes[..].into(), dictionary: Some(Arc::clone(&self.dictionary)) }
+        bytes
     }
 
     /// Appends a tag with a code for all of it, or for the part before its value, or without one.
@@ -155,12 +146,17 @@ mod tests {
 
     use super::*;
 
+    fn head<'a>(packer: &'a HeadPacker, bytes: &'a [u8]) -> Head<'a> {
+        Head { bytes, dictionary: Some(&packer.dictionary) }
+    }
+
     proptest! {
         #[test]
         fn a_packed_head_is_its_text_and_no_other(texts in prop::collection::vec("[aé,=\\\\]{0,5}", 1..400)) {
             let mut packer = HeadPacker::new(MapHasher::seeded(7));
-            let heads: Vec<Head> = texts.iter().map(|text| packer.pack(text.as_bytes())).collect();
-            for (index, (head, text)) in heads.iter().zip(&texts).enumerate() {
+            let packed = Vec::from_iter(texts.iter().map(|text| packer.pack(text.as_bytes())));
+            for (index, (bytes, text)) in packed.iter().zip(&texts).enumerate() {
+                let head = head(&packer, bytes);
                 prop_assert_eq!(head.text(), text.as_bytes());
                 for other in &texts[index.saturating_sub(20)..=index] {
                     prop_assert_eq!(head.is(other.as_bytes()), other == text);
@@ -174,7 +170,7 @@ mod tests {
         let mut packer = HeadPacker::new(MapHasher::seeded(7));
         let text = |host: u32| format!("cpu,host=h{host},region=지역{},os=Debian GNU/Linux", host % 3).into_bytes();
         let last = (0..1_000).map(|host| packer.pack(&text(host))).fold(None, |_, head| Some(head)).expect("heads");
-        assert_eq!((last.bytes().len(), last.text()), (1 + (1 + 3 + 4) + 1 + 1, text(999).into()));
+        assert_eq!((last.len(), head(&packer, &last).text()), (1 + (1 + 3 + 4) + 1 + 1, text(999).into()));
     }
 
     #[test]
@@ -185,9 +181,10 @@ mod tests {
             let instance = format!("h{host}");
             let mut pairs = [("__name__", "up"), ("instance", &instance), ("path", &",=\n".repeat(50))];
             pairs.iter().for_each(|(name, value)| labels::put(name.as_bytes(), value.as_bytes(), &mut text));
-            let head = packer.pack(&text);
+            let bytes = packer.pack(&text);
+            let head = head(&packer, &bytes);
             assert!(head.is(&text) && head.key() == SeriesKey::from_tags(&mut pairs).ok());
-            assert!(host < 200 || head.bytes().len() == 1 + (1 + 3 + 4) + 1, "{head:?}");
+            assert!(host < 200 || bytes.len() == 1 + (1 + 3 + 4) + 1, "{head:?}");
         }
     }
 
@@ -196,7 +193,10 @@ mod tests {
         let mut packer = HeadPacker::new(MapHasher::seeded(7));
         for number in 0..70 {
             let text = format!("{number}{}", "é".repeat(40_000)).into_bytes();
-            (0..=COMMON_AFTER).for_each(|_| assert!(packer.pack(&text).is(&text)));
+            for _ in 0..=COMMON_AFTER {
+                let bytes = packer.pack(&text);
+                assert!(head(&packer, &bytes).is(&text));
+            }
         }
         let bytes = packer.seen.bytes;
         assert!((DICTIONARY_BYTES_MAX - 81_000..=DICTIONARY_BYTES_MAX).contains(&bytes), "{bytes}");

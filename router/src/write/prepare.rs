@@ -275,7 +275,7 @@ impl<'a> Rows<'a> {
         while let Some(line) = lines.next(&mut series) {
             match line {
                 Ok(Line { number, series, time, fields, shape }) => {
-                    let (measurement, series) = (series.measurement.as_str(), Series::Cached(&series));
+                    let (measurement, series) = (series.measurement(), Series::Cached(&series));
                     self.add(number as u64, &Row { measurement, series, time, fields: &fields, shape })?;
                 }
                 Err(bad) => self.refuse(bad.number as u64, &bad.reason.into()),

@@ -92,7 +92,7 @@ impl SeriesCache {
         is_large.then(|| self.packers.lock().pop().unwrap_or_else(|| HeadPacker::new(self.hasher)))
     }
 
-    fn add(&self, database: &Database, mut new: Vec<Arc<CachedSeries>>) {
+    fn add(&self, database: &Database, mut new: Vec<CachedSeries>) {
         let _writing = self.writing.lock();
         let mut bytes = self.bytes.load(Ordering::Relaxed);
         let count = new.len().min((self.bytes_max - bytes) / OVERHEAD_BYTES);
@@ -128,7 +128,7 @@ impl SeriesCache {
         }
         let mut evicted_bytes = swept.evicted_bytes;
         for series in (swept.seen as u32..).map_while(|position| old.get(position)) {
-            if !swept.active.insert(Arc::clone(series)) {
+            if !swept.active.insert(series.clone()) {
                 evicted_bytes += series.bytes();
             }
         }
@@ -177,7 +177,7 @@ mod tests {
         Database::try_from(v1::Database { id, name: "d".into(), ..v1::Database::default() }).expect("valid")
     }
 
-    fn find(cache: &SeriesCache, database: &Database, heads: &[&str]) -> Vec<Arc<CachedSeries>> {
+    fn find(cache: &SeriesCache, database: &Database, heads: &[&str]) -> Vec<CachedSeries> {
         let table = cache.table(database);
         let mut reader = cache.reader(database, &table);
         let find = |head: &&str| {
@@ -197,11 +197,11 @@ mod tests {
         let cache = cache();
         let (one, two) = (database(1), database(2));
         let first = find(&cache, &one, &["cpu,host=a", "cpu,host=b", "cpu,host=a"]);
-        assert!(Arc::ptr_eq(&first[0], &first[2]) && first[0].id != first[1].id);
+        assert!(first[0].is_clone_of(&first[2]) && first[0].id != first[1].id);
         let again = find(&cache, &one, &["cpu,host=b", "mem,host=b"]);
-        assert!(Arc::ptr_eq(&again[0], &first[1]));
-        assert_eq!((again[1].measurement.as_str(), again[1].key().tag("host")), ("mem", "b"));
-        assert!(!Arc::ptr_eq(&find(&cache, &two, &["cpu,host=a"])[0], &first[0]));
+        assert!(again[0].is_clone_of(&first[1]));
+        assert_eq!((again[1].measurement(), again[1].key().tag("host")), ("mem", "b"));
+        assert!(!find(&cache, &two, &["cpu,host=a"])[0].is_clone_of(&first[0]));
     }
 
     #[test]
@@ -217,7 +217,7 @@ mod tests {
             let order: Vec<usize> = if body % 2 == 0 { (0..40).map(any).collect() } else { (0..heads.len()).collect() };
             let order: Vec<&str> = order.into_iter().map(|n| heads[n].as_str()).collect();
             for (head, one) in order.iter().zip(find(&cache, &database, &order)) {
-                assert_eq!(one.head.text(), head.as_bytes());
+                assert_eq!(one.head().text(), head.as_bytes());
                 assert_eq!(*ids.entry(head).or_insert(one.id), one.id, "{head}");
             }
         }
@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(series.number_in(ShardId(3)), None);
     }
 
-    fn generation(cache: &SeriesCache, number: usize) -> Vec<Arc<CachedSeries>> {
+    fn generation(cache: &SeriesCache, number: usize) -> Vec<CachedSeries> {
         let heads: Vec<String> = (0..100).map(|pod| format!("cpu,pod={number}-{pod}")).collect();
         find(cache, &database(1), &heads.iter().map(String::as_str).collect::<Vec<_>>())
     }
@@ -246,7 +246,7 @@ mod tests {
             let first = generation(&cache, number).remove(0);
             for _ in 0..2 {
                 (0..IDLE_SWEEPS_MAX).for_each(|_| cache.sweep());
-                assert!(Arc::ptr_eq(&generation(&cache, number)[0], &first));
+                assert!(generation(&cache, number)[0].is_clone_of(&first));
             }
             assert_eq!(cache.table(&database(1)).len(), 100);
         }
@@ -258,7 +258,7 @@ mod tests {
     fn a_full_cache_takes_series_again_once_others_are_idle() {
         let cache =
             SeriesCache::for_memory(&Rng::from_seed(7), 20 * OVERHEAD_BYTES * MEMORY_SHARE, MemoryBudget::new(1 << 30));
-        let is_cached = |number| Arc::ptr_eq(&generation(&cache, number)[0], &generation(&cache, number)[0]);
+        let is_cached = |number| generation(&cache, number)[0].is_clone_of(&generation(&cache, number)[0]);
         assert_eq!([0, 1].map(is_cached), [true, false]);
         assert!(cache.table(&database(1)).len() < 20);
         (0..=CROWDED_SWEEPS_MAX).for_each(|_| cache.sweep());
@@ -274,7 +274,7 @@ mod tests {
         let mut reader = cache.reader(&database, &table);
         (1..5).for_each(|number| drop(generation(&cache, number)));
         (0..=IDLE_SWEEPS_MAX).for_each(|_| cache.sweep());
-        assert!(Arc::ptr_eq(&reader.known("cpu,pod=0-0").expect("its table lives on"), &first));
+        assert!(reader.known("cpu,pod=0-0").expect("its table lives on").is_clone_of(&first));
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! Collects the rows of requests for one shard and encodes them as frames. Pure.
 
-use std::sync::Arc;
-
 use hashbrown::HashTable;
 use meridian_frame::{FrameBuilder, Place, PushError};
 use meridian_types::{Map, SeriesNumber, ShardId, Timestamp, limits};
@@ -32,7 +30,7 @@ pub(super) struct ShardBatch {
     /// Time of the newest row in `next`.
     newest: Timestamp,
     /// Series of `next` in the order in which they came, each with its place in the frame.
-    series: Vec<(Place, Arc<CachedSeries>, Option<SeriesNumber>)>,
+    series: Vec<(Place, CachedSeries, Option<SeriesNumber>)>,
     /// Position in `series` by the id of the series, which is a hash already.
     by_id: HashTable<(u64, usize)>,
     /// Position in `series` of the next row's series, if the rows repeat the order of the first ones, as they mostly
@@ -40,7 +38,7 @@ pub(super) struct ShardBatch {
     expected: usize,
     /// The first measurement of each schema. It keeps a table of its own, so that frames of one measurement have no
     /// shared table.
-    first_of_schema: Map<Schema, Arc<SmolStr>>,
+    first_of_schema: Map<Schema, SmolStr>,
     /// Field values of the present request.
     points: u64,
 }
@@ -94,9 +92,9 @@ impl ShardBatch {
     }
 
     /// Returns the place of a series. It has only one, whatever texts name it, so that its rows keep their order.
-    fn place(&mut self, series: &Arc<CachedSeries>, schema: Option<Schema>) -> Result<Place, PushError> {
-        let is_it = |at: &usize| self.series.get(*at).is_some_and(|(_, one, _)| Arc::ptr_eq(one, series));
-        let is_same = |(id, at): &(u64, usize)| *id == series.id && (is_it(at) || self.series[*at].1.is_same(series));
+    fn place(&mut self, series: &CachedSeries, schema: Option<Schema>) -> Result<Place, PushError> {
+        let is_it = |at: &usize| self.series.get(*at).is_some_and(|(_, one, _)| one.is_clone_of(series));
+        let is_same = |(id, at): &(u64, usize)| *id == series.id && self.series[*at].1.is_same(series);
         let found = Some(self.expected).filter(is_it).or_else(|| Some(self.by_id.find(series.id, is_same)?.1));
         if let Some(at) = found {
             self.expected = if at + 1 == self.series.len() { 0 } else { at + 1 };
@@ -104,19 +102,19 @@ impl ShardBatch {
         }
         let number = series.number_in(self.shard).filter(|_| self.naming != Naming::Keys);
         let is_shared = |schema: &Schema| {
-            let first = self.first_of_schema.entry(*schema).or_insert_with(|| Arc::clone(&series.measurement));
-            *first != series.measurement
+            let first = self.first_of_schema.entry(*schema).or_insert_with(|| series.measurement().into());
+            *first != series.measurement()
         };
         let shared = schema.filter(|_| self.naming == Naming::SharedTables).filter(is_shared);
         let place = match (number, shared) {
             (Some(number), Some(schema)) => {
-                self.next.by_number_shared(schema.get(), &series.measurement, number, series.check)
+                self.next.by_number_shared(schema.get(), series.measurement(), number, series.check)
             }
-            (Some(number), None) => self.next.by_number(&series.measurement, number, series.check)?,
-            (None, _) => self.next.by_key(&series.measurement, series.key())?,
+            (Some(number), None) => self.next.by_number(series.measurement(), number, series.check)?,
+            (None, _) => self.next.by_key(series.measurement(), series.key())?,
         };
         self.by_id.insert_unique(series.id, (series.id, self.series.len()), |(id, _)| *id);
-        self.series.push((place, Arc::clone(series), number));
+        self.series.push((place, series.clone(), number));
         Ok(place)
     }
 

@@ -28,7 +28,7 @@ pub(super) struct ShardSamples {
     /// Has the series that go by number.
     table: Arc<SeriesTable>,
     /// The series that go by key. Each is here once, whatever texts name it.
-    keyed: Vec<Arc<CachedSeries>>,
+    keyed: Vec<CachedSeries>,
     /// Position in `keyed` by the id of the series, which is a hash already.
     by_id: HashTable<u32>,
     samples: Vec<PendingSample>,
@@ -76,7 +76,7 @@ impl ShardSamples {
     #[inline]
     pub(super) fn push(
         &mut self,
-        series: &Arc<CachedSeries>,
+        series: &CachedSeries,
         place: Option<(&Arc<SeriesTable>, u32)>,
         (time, value): (Timestamp, f64),
     ) {
@@ -88,22 +88,22 @@ impl ShardSamples {
         self.samples.push(PendingSample { time, value, series });
     }
 
-    fn find_keyed(&self, series: &Arc<CachedSeries>) -> Option<u32> {
+    fn find_keyed(&self, series: &CachedSeries) -> Option<u32> {
         let is_it = |at: &u32| {
             let keyed = &self.keyed[*at as usize];
-            keyed.id == series.id && (Arc::ptr_eq(keyed, series) || keyed.is_same(series))
+            keyed.id == series.id && keyed.is_same(series)
         };
         self.by_id.find(series.id, is_it).copied()
     }
 
-    fn add_keyed(&mut self, series: &Arc<CachedSeries>) -> u32 {
+    fn add_keyed(&mut self, series: &CachedSeries) -> u32 {
         let at = self.keyed.len() as u32; // requests have far fewer samples
-        self.keyed.push(Arc::clone(series));
+        self.keyed.push(series.clone());
         self.by_id.insert_unique(series.id, at, |at| self.keyed[*at as usize].id);
         at
     }
 
-    fn series(&self, series: SampleSeries) -> &Arc<CachedSeries> {
+    fn series(&self, series: SampleSeries) -> &CachedSeries {
         match series {
             SampleSeries::Key(at) => &self.keyed[at as usize],
             SampleSeries::Number { position, .. } => self.table.get(position).expect("a table only grows"),
@@ -194,7 +194,7 @@ impl PendingSample {
 
 impl FrameSamples {
     /// Returns the series that the frame names by key, in its order.
-    pub(super) fn keyed(&self) -> impl Iterator<Item = &Arc<CachedSeries>> {
+    pub(super) fn keyed(&self) -> impl Iterator<Item = &CachedSeries> {
         self.keyed.iter().map(|at| &self.all.keyed[*at as usize])
     }
 

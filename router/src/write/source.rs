@@ -46,7 +46,7 @@ pub(crate) enum Series<'a> {
     /// Given by its tags.
     Key(&'a SeriesKey),
     /// Found in this router's cache.
-    Cached(&'a Arc<CachedSeries>),
+    Cached(&'a CachedSeries),
 }
 
 impl Series<'_> {

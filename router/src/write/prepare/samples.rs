@@ -65,7 +65,7 @@ impl Rows<'_> {
     fn add_histogram(
         &mut self,
         number: u64,
-        series: &Arc<CachedSeries>,
+        series: &CachedSeries,
         time: Result<Timestamp, RowError>,
         text: &str,
     ) -> Result<(), Failure> {

@@ -10,20 +10,22 @@ use meridian_client::Database;
 use meridian_dialect::labels::{self, LabelError};
 use meridian_dialect::line_protocol::HeadCache;
 use meridian_types::{Failure, Reservation, SeriesKey, metrics};
-use smol_str::SmolStr;
 
+use super::series::SeriesFamily;
 use super::{CachedSeries, SeriesCache, SeriesTable};
-use crate::write::head::{Head, HeadPacker};
+use crate::write::head::HeadPacker;
 
 /// Wrong guesses of the next series after which the lines of a body count as unordered, and no more guesses are made.
 const WRONG_GUESSES_MAX: u32 = 16;
+/// Number of series by which prefetching is ahead.
+const PREFETCH_SERIES: u32 = 4;
 /// Memory that a new series takes in its request beside its entry: in lookup tables, and as a key in its frame.
 const REQUEST_BYTES_PER_SERIES: usize = 160;
 /// Memory of new series that is reserved at a time.
 const RESERVED_STEP_BYTES: usize = 256 << 10;
 
 /// A series, and its position in the table if it is there.
-pub(crate) type FoundSeries<'a> = (Cow<'a, Arc<CachedSeries>>, Option<u32>);
+pub(crate) type FoundSeries<'a> = (Cow<'a, CachedSeries>, Option<u32>);
 
 /// Looks series up in the table of their database, and collects those that it lacks.
 #[derive(Debug)]
@@ -34,10 +36,12 @@ pub(crate) struct CacheReader<'a> {
     /// The last series that was found in the table, as long as the next one is guessed from it.
     last: Option<&'a CachedSeries>,
     wrong_guesses: u32,
-    new: Vec<Arc<CachedSeries>>,
+    new: Vec<CachedSeries>,
     /// The hash of each new head, and its position in `new`.
     new_positions: HashTable<(u32, usize)>,
     packer: Option<HeadPacker>,
+    /// The family of the last new series.
+    family: Option<Arc<SeriesFamily>>,
     /// Memory of the new series that is not reserved yet.
     unreserved_bytes: usize,
 }
@@ -54,6 +58,7 @@ impl SeriesCache {
             new: Vec::new(),
             new_positions: HashTable::new(),
             packer: None,
+            family: None,
             unreserved_bytes: 0,
         }
     }
@@ -98,37 +103,42 @@ impl<'a> CacheReader<'a> {
         if let Some(found) = self.look_up(head, hash) {
             return Some(self.hit(found));
         }
-        let found = self.new_positions.find(widened(hash), |(other, at)| *other == hash && self.new[*at].head.is(head));
-        found.map(|(_, at)| (Cow::Owned(Arc::clone(&self.new[*at])), None))
+        let found =
+            self.new_positions.find(widened(hash), |(other, at)| *other == hash && self.new[*at].head().is(head));
+        found.map(|(_, at)| (Cow::Owned(self.new[*at].clone()), None))
     }
 
-    fn insert(&mut self, head: &[u8], measurement: &str, key: &SeriesKey) -> Cow<'a, Arc<CachedSeries>> {
+    fn insert(&mut self, head: &[u8], measurement: &str, key: &SeriesKey) -> Cow<'a, CachedSeries> {
         if self.new.is_empty() {
             self.packer = self.cache.take_packer();
         }
-        let measurement = match self.new.last() {
-            Some(last) if last.measurement.as_str() == measurement => Arc::clone(&last.measurement),
-            _ => Arc::new(SmolStr::from(measurement)),
-        };
-        let (hash, head_bytes) = (self.hash(head), head.len());
-        let head = self.packer.as_mut().map_or_else(|| Head::plain(head), |packer| packer.pack(head));
-        let series = Arc::new(CachedSeries::new(self.cache.hasher, self.database, measurement, key, head, hash));
+        let family = self.family.take().filter(|last| last.measurement == measurement).unwrap_or_else(|| {
+            let dictionary = self.packer.as_ref().map(|packer| Arc::clone(&packer.dictionary));
+            Arc::new(SeriesFamily::new(measurement, dictionary))
+        });
+        let family = Arc::clone(self.family.insert(family));
+        let (hash, packed) = (self.hash(head), self.packer.as_mut().map(|packer| packer.pack(head)));
+        let stored = packed.as_deref().unwrap_or(head);
+        let series = CachedSeries::new(self.cache.hasher, self.database, family, key, stored, hash);
         self.new_positions.insert_unique(widened(hash), (hash, self.new.len()), |(hash, _)| widened(*hash));
-        self.unreserved_bytes += series.bytes() + head_bytes + REQUEST_BYTES_PER_SERIES;
-        self.new.push(Arc::clone(&series));
+        self.unreserved_bytes += series.bytes() + head.len() + REQUEST_BYTES_PER_SERIES;
+        self.new.push(series.clone());
         Cow::Owned(series)
     }
 
     /// Returns the series that followed the last one before, if it has this head.
     #[inline]
-    fn guess(&self, head: &[u8]) -> Option<(&'a Arc<CachedSeries>, u32)> {
+    fn guess(&self, head: &[u8]) -> Option<(&'a CachedSeries, u32)> {
         let position = self.last?.next.load(Ordering::Relaxed);
-        let series = self.table.get(position).filter(|series| series.head.is(head))?;
-        self.table.prefetch_after(position);
+        let series = self.table.get(position).filter(|series| series.head().is(head))?;
+        if let Some(later) = self.table.get(position + PREFETCH_SERIES) {
+            // Neighbours have heads of about the same length.
+            later.prefetch(series.head().bytes.len());
+        }
         Some((series, position))
     }
 
-    fn look_up(&mut self, head: &[u8], hash: u32) -> Option<(&'a Arc<CachedSeries>, u32)> {
+    fn look_up(&mut self, head: &[u8], hash: u32) -> Option<(&'a CachedSeries, u32)> {
         let position = self.table.position(hash, |other| other.is(head))?;
         if let Some(last) = self.last {
             last.next.store(position, Ordering::Relaxed);
@@ -138,7 +148,7 @@ impl<'a> CacheReader<'a> {
     }
 
     #[inline]
-    fn hit(&mut self, (series, position): (&'a Arc<CachedSeries>, u32)) -> FoundSeries<'a> {
+    fn hit(&mut self, (series, position): (&'a CachedSeries, u32)) -> FoundSeries<'a> {
         series.touch();
         self.last = (self.wrong_guesses < WRONG_GUESSES_MAX).then_some(series);
         (Cow::Borrowed(series), Some(position))
@@ -152,7 +162,7 @@ impl<'a> CacheReader<'a> {
 impl<'a> HeadCache for CacheReader<'a> {
     /// Series from the cache are borrowed. Threads that clone them would all write to the same reference count, and
     /// wait for each other at every line.
-    type Series = Cow<'a, Arc<CachedSeries>>;
+    type Series = Cow<'a, CachedSeries>;
 
     fn known(&mut self, head: &str) -> Option<Self::Series> {
         self.find(head.as_bytes()).map(|(series, _)| series)

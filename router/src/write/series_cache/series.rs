@@ -1,32 +1,44 @@
 //! One series in the cache, with all that was worked out about it.
 
 use std::hash::BuildHasher;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use meridian_client::{Database, Map as Cluster};
+use meridian_frame::cpu::{CACHE_LINE_BYTES, prefetch};
 use meridian_frame::series_check;
-use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, limits, slot_of};
+use meridian_types::{
+    DatabaseId, Dictionary, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, limits, slot_of,
+};
 use smol_str::SmolStr;
+use triomphe::ThinArc;
 
 use crate::write::head::Head;
 use crate::write::schemas::{RequestSchemas, Schema};
 
-/// Memory of one series besides its text: the entry, its reference counts, and its place in a table that is half full.
-pub(super) const OVERHEAD_BYTES: usize = 152;
+/// Memory of one series besides its head: its state, the count and the length in front of that, and its place in a
+/// table that is half full.
+pub(super) const OVERHEAD_BYTES: usize = size_of::<SeriesState>() + 16 + 48;
 
-/// One series of one database, by one of the texts that name it.
+const _: () = assert!(size_of::<SeriesState>() == 56, "a router has one for each active series");
+
+/// One series of one database, by one of the texts that name it. Its state and its head are one allocation, which
+/// clones share.
+#[derive(Clone, Debug)]
+pub(crate) struct CachedSeries(ThinArc<SeriesState, u8>);
+
+/// All that is known of a series besides its head.
 #[derive(Debug)]
-pub(crate) struct CachedSeries {
+pub(crate) struct SeriesState {
     /// Hash of measurement and key. It is the same for all texts that name the series, such as with tags in any order.
     pub(crate) id: u64,
-    pub(crate) measurement: Arc<SmolStr>,
+    family: Arc<SeriesFamily>,
     slot: Slot,
     /// [`series_check`] of the series key.
     pub(crate) check: u32,
     /// As [`SeriesKey::is_wide`].
     pub(crate) is_wide: bool,
-    pub(super) head: Head,
     /// Hash of the head, so that a growing table need not read all heads.
     pub(super) hash: u32,
     /// Shard in the upper half, number of the series in that shard in the lower half, for the last two shards that have
@@ -34,47 +46,94 @@ pub(crate) struct CachedSeries {
     numbers: [AtomicU64; 2],
     /// Version of the map and position of an epoch in the upper half, owning shard in the lower half. 0 if unknown.
     owner: AtomicU64,
-    /// Version of the map in the upper half, schema of the measurement by that map in the lower half. 0 if unknown.
-    schema: AtomicU64,
     /// Position in its table of the series whose line last followed a line of this one.
     pub(super) next: AtomicU32,
     /// Sweeps of the cache since its last line.
     idle_sweeps: AtomicU8,
 }
 
+/// The properties that series share if they have one measurement and were first seen one after the other.
+#[derive(Debug)]
+pub(super) struct SeriesFamily {
+    pub(super) measurement: SmolStr,
+    /// The dictionary of their heads, if these are packed.
+    dictionary: Option<Arc<Dictionary>>,
+    /// Version of the map in the upper half, schema of the measurement by that map in the lower half. 0 if unknown.
+    schema: AtomicU64,
+}
+
+impl SeriesFamily {
+    pub(super) fn new(measurement: &str, dictionary: Option<Arc<Dictionary>>) -> Self {
+        Self { measurement: measurement.into(), dictionary, schema: AtomicU64::new(0) }
+    }
+}
+
+impl Deref for CachedSeries {
+    type Target = SeriesState;
+
+    #[inline]
+    fn deref(&self) -> &SeriesState {
+        &self.0.header.header
+    }
+}
+
 impl CachedSeries {
+    /// Makes a series whose `head` is packed with the dictionary of its family, if that has one.
     pub(super) fn new(
         hasher: MapHasher,
         database: &Database,
-        measurement: Arc<SmolStr>,
+        family: Arc<SeriesFamily>,
         key: &SeriesKey,
-        head: Head,
+        head: &[u8],
         hash: u32,
     ) -> Self {
-        Self {
-            id: hasher.hash_one((measurement.as_str(), key)),
-            slot: slot_of(database.id, &measurement, key, database.shard_by.as_deref()),
+        let state = SeriesState {
+            id: hasher.hash_one((family.measurement.as_str(), key)),
+            slot: slot_of(database.id, &family.measurement, key, database.shard_by.as_deref()),
             check: series_check(key),
             is_wide: key.is_wide(),
             numbers: Default::default(),
             owner: AtomicU64::new(0),
-            schema: AtomicU64::new(0),
             next: AtomicU32::new(0),
             idle_sweeps: AtomicU8::new(0),
-            measurement,
-            head,
+            family,
             hash,
-        }
+        };
+        Self(ThinArc::from_header_and_slice(state, head))
+    }
+
+    #[inline]
+    pub(crate) fn measurement(&self) -> &str {
+        &self.family.measurement
+    }
+
+    #[inline]
+    pub(super) fn head(&self) -> Head<'_> {
+        Head { bytes: &self.0.slice, dictionary: self.family.dictionary.as_deref() }
+    }
+
+    /// Starts to load the series, with a head of up to so many bytes.
+    pub(super) fn prefetch(&self, head_bytes: usize) {
+        let lines = (0..size_of::<SeriesState>() + head_bytes + CACHE_LINE_BYTES).step_by(CACHE_LINE_BYTES);
+        lines.for_each(|offset| prefetch(self.0.heap_ptr().wrapping_byte_add(offset)));
     }
 
     /// Parses the series key from the text again.
     pub(crate) fn key(&self) -> SeriesKey {
-        self.head.key().expect("only valid heads are cached")
+        self.head().key().expect("only valid heads are cached")
+    }
+
+    /// True if one is a clone of the other.
+    #[inline]
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        self.0.heap_ptr() == other.0.heap_ptr()
     }
 
     /// True if both are the same series of a database, by whatever text.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.head.is(&other.head.text()) || self.measurement == other.measurement && self.key() == other.key()
+        self.is_clone_of(other)
+            || self.head().is(&other.head().text())
+            || self.measurement() == other.measurement() && self.key() == other.key()
     }
 
     /// Returns the schema of the series' measurement, if the map has one.
@@ -84,12 +143,12 @@ impl CachedSeries {
         database: DatabaseId,
         schemas: &mut RequestSchemas<'a>,
     ) -> Option<Schema> {
-        let (version, known) = (map.version as u32, self.schema.load(Ordering::Relaxed));
+        let (version, known) = (map.version as u32, self.family.schema.load(Ordering::Relaxed));
         if known >> 32 == u64::from(version) && known != 0 {
             return Schema::new(known as u32);
         }
-        let schema = schemas.number(map.fields(database, &self.measurement)?)?;
-        self.schema.store(u64::from(version) << 32 | u64::from(schema.get()), Ordering::Relaxed);
+        let schema = schemas.number(map.fields(database, self.measurement())?)?;
+        self.family.schema.store(u64::from(version) << 32 | u64::from(schema.get()), Ordering::Relaxed);
         Some(schema)
     }
 
@@ -141,7 +200,7 @@ impl CachedSeries {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.head.bytes().len() + OVERHEAD_BYTES
+        self.0.slice.len() + OVERHEAD_BYTES
     }
 }
 

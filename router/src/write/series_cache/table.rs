@@ -1,10 +1,8 @@
 //! An append-only hash table of fixed capacity, with linear probing. Any number of threads read it without a lock while
 //! one adds to it. To grow or shrink, it is replaced by a copy.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
-
-use meridian_frame::cpu::{CACHE_LINE_BYTES, prefetch};
 
 use super::CachedSeries;
 use crate::write::head::Head;
@@ -22,13 +20,13 @@ pub(crate) struct SeriesTable {
     buckets: Box<[AtomicU32]>,
     /// Series in the order in which they first came. Clients mostly repeat that order, so the next one is found without
     /// a lookup.
-    in_order: Box<[OnceLock<Arc<CachedSeries>>]>,
+    in_order: Box<[OnceLock<CachedSeries>]>,
     len: AtomicUsize,
 }
 
 impl SeriesTable {
     /// Makes a table of distinct series, which must fit.
-    pub(super) fn of<'a>(capacity: usize, series: impl Iterator<Item = &'a Arc<CachedSeries>>) -> Self {
+    pub(super) fn of<'a>(capacity: usize, series: impl Iterator<Item = &'a CachedSeries>) -> Self {
         // Filling the two in passes of their own lets the cache misses of the buckets overlap.
         let mut in_order = Vec::with_capacity(capacity);
         in_order.extend(series.cloned().map(OnceLock::from));
@@ -49,42 +47,31 @@ impl SeriesTable {
         self.in_order.len() - self.len()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<CachedSeries>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &CachedSeries> {
         self.in_order[..self.len()].iter().filter_map(OnceLock::get)
     }
 
-    pub(crate) fn get(&self, position: u32) -> Option<&Arc<CachedSeries>> {
+    pub(crate) fn get(&self, position: u32) -> Option<&CachedSeries> {
         self.in_order.get(position as usize)?.get()
     }
 
     /// Returns the position of the series whose head has this hash and fulfils `is_it`.
-    pub(super) fn position(&self, hash: u32, is_it: impl Fn(&Head) -> bool) -> Option<u32> {
+    pub(super) fn position(&self, hash: u32, is_it: impl Fn(Head<'_>) -> bool) -> Option<u32> {
         let used = self.probe(hash).map(|bucket| bucket.load(Ordering::Acquire)).take_while(|bucket| *bucket != EMPTY);
         // If the bits of the hash differ, the position is beyond the table.
         let mut positions = used.map(|bucket| bucket ^ hash << POSITION_BITS);
-        positions.find(|position| self.get(*position).is_some_and(|series| series.hash == hash && is_it(&series.head)))
+        positions.find(|position| self.get(*position).is_some_and(|series| series.hash == hash && is_it(series.head())))
     }
 
     /// Adds a series unless its head is there already or the table is full. Returns true if it was added.
-    pub(super) fn insert(&self, series: Arc<CachedSeries>) -> bool {
-        if self.room() == 0 || self.position(series.hash, |head| head.is(&series.head.text())).is_some() {
+    pub(super) fn insert(&self, series: CachedSeries) -> bool {
+        if self.room() == 0 || self.position(series.hash, |head| head.is(&series.head().text())).is_some() {
             return false;
         }
         let position = self.len();
         self.link(self.in_order[position].get_or_init(|| series), position as u32);
         self.len.store(position + 1, Ordering::Release);
         true
-    }
-
-    /// Starts to load the series that came after the one at `position`: first their entries, then their heads.
-    pub(super) fn prefetch_after(&self, position: u32) {
-        if let Some(series) = self.get(position + 4) {
-            prefetch(&raw const series.head);
-            prefetch(&raw const series.next);
-        }
-        if let Some(series) = self.get(position + 2) {
-            series.head.bytes().chunks(CACHE_LINE_BYTES).for_each(|line| prefetch(line.as_ptr()));
-        }
     }
 
     fn link(&self, series: &CachedSeries, position: u32) {
