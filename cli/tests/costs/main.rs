@@ -38,13 +38,15 @@ const SMALL_WRITES: Budget = Budget {
 const REMOTE_WRITE: Budget = Budget {
     work: "a request of remote write",
     rows: Some(SAMPLES_PER_REQUEST),
-    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 32.5), (Polls, 730.0), (Allocations, 2_450.0)],
+    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 29.5), (Polls, 730.0), (Allocations, 2_450.0)],
 };
 const STEADY_REMOTE_WRITE: Budget = Budget {
     work: "a request of steady remote write",
     rows: Some(SAMPLES_PER_REQUEST),
     limits: &[(Entries, 3.5), (Syncs, 2.9), (SocketWrites, 13.8), (Polls, 262.0), (Allocations, 1_030.0)],
 };
+const RARE_SCRAPE: Budget =
+    Budget { work: "a rare scrape", rows: Some(SAMPLES_PER_REQUEST), limits: &[(Allocations, 2_450.0)] };
 const INFLUXQL_QUERY: Budget = Budget {
     work: "a short query in InfluxQL",
     rows: Some(QUERY_ROWS),
@@ -58,7 +60,7 @@ const SQL_QUERY: Budget = Budget {
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
     rows: Some(1),
-    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 23.5), (LiveBytes, 880.0)],
+    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 21.0), (LiveBytes, 585.0)],
 };
 
 /// A kind of cost. Each is the sum over three nodes, a router and its SQL worker.
@@ -113,6 +115,7 @@ fn common_work_stays_within_its_budget() {
             (REMOTE_WRITE, remote_write(&cluster, &client).await),
             (SERIES_IN_MEMORY, series_in_memory(&cluster, &client).await),
             (STEADY_REMOTE_WRITE, steady_remote_write(&cluster, &client).await),
+            (RARE_SCRAPE, rare_scrape(&cluster, &client).await),
         ];
         Vec::from_iter(measured.iter().flat_map(|(budget, counts)| budget.violations(counts)))
     });
@@ -150,6 +153,20 @@ async fn steady_remote_write(cluster: &CountedCluster, client: &Client) -> Count
         join_all((0..SENDERS).map(send_own)).await;
     };
     cluster.measure(REQUESTS, work).await
+}
+
+/// Takes series that are known by now. If the router had forgotten them, it would allocate for each.
+async fn rare_scrape(cluster: &CountedCluster, client: &Client) -> Counts {
+    const LATER_SCRAPE: u32 = 30;
+    cluster.env.clock.sleep(Duration::from_mins(2)).await;
+    let hosts = SERIES / SAMPLES_PER_REQUEST;
+    let requests = Vec::from_iter((1..=hosts).map(|host| requests::remote_write(host, LATER_SCRAPE)));
+    let work = async {
+        for request in requests {
+            client.write(request).await;
+        }
+    };
+    cluster.measure(hosts, work).await
 }
 
 async fn query(cluster: &CountedCluster, client: &Client, path: &str) -> Counts {
