@@ -11,7 +11,7 @@ use meridian_types::{
     Timestamp, database_name_is_valid, identifier_is_valid, name_is_valid,
 };
 
-use crate::assignment::{Load, ReplicaNodes, assign};
+use crate::assignment::{Load, ReplicaNodes};
 use crate::catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica, Shard, Versions};
 use crate::command::{Command, Location, NodeSpec};
 use crate::departures::Departure;
@@ -152,9 +152,9 @@ impl Catalogue {
         }
         let Formation { nodes, shards, replication, .. } = formation;
         let topology = Topology::of(self);
-        let (mut load, demand) =
+        let (load, demand) =
             (Load::empty(&topology, self.nodes.keys().copied()), topology.demand(&Rules::anywhere(replication)));
-        let seats = assign(&mut load, &topology, &demand, shards).ok_or(Refused::Replication { replication, nodes })?;
+        let seats = self.assign(load, &demand, shards, &[]).ok_or(Refused::Replication { replication, nodes })?;
         for (id, seats) in (1..=shards).map(ShardId).zip(seats) {
             let shard = self.seat_shard(id, &seats);
             self.shards.insert(id, shard);

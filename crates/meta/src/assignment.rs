@@ -16,19 +16,23 @@ pub(crate) struct ReplicaNodes {
     pub(crate) preferred: NodeId,
 }
 
-/// Chooses nodes for the replicas of `shards` shards, and counts them in `load`.
-///
-/// Where the demand leaves a choice, replicas of a shard go to different regions first, then to different zones of
-/// these, then to different nodes. Regions and the nodes in them are filled evenly, and leaders are spread evenly, too.
-/// Returns `None` if the nodes cannot fulfil the demand.
-pub(crate) fn assign(load: &mut Load, topology: &Topology, demand: &Demand, shards: u32) -> Option<Vec<ReplicaNodes>> {
-    let seats = seats(load, topology, demand, shards)?;
+/// Chooses a leader for each shard, so that nodes lead equally often. `others` are the leaders of further shards.
+pub(crate) fn with_leaders(
+    seats: Vec<Vec<NodeId>>,
+    topology: &Topology,
+    demand: &Demand,
+    others: &[NodeId],
+) -> Vec<ReplicaNodes> {
     let may_lead: Vec<Vec<NodeId>> = seats.iter().map(|nodes| demand.leaders(topology, nodes)).collect();
-    let leaders = lead_evenly(&may_lead);
-    Some(seats.into_iter().zip(leaders).map(|(nodes, preferred)| ReplicaNodes { nodes, preferred }).collect())
+    let leaders = lead_evenly(&may_lead, others);
+    seats.into_iter().zip(leaders).map(|(nodes, preferred)| ReplicaNodes { nodes, preferred }).collect()
 }
 
-/// Chooses the nodes for all replicas, without leaders.
+/// Chooses nodes for the replicas of `shards` shards, one shard at a time, and counts them in `load`.
+///
+/// Where the demand leaves a choice, replicas of a shard go to different regions first, then to different zones of
+/// these, then to different nodes. Regions and the nodes in them are filled evenly. Returns `None` if the nodes cannot
+/// fulfil the demand.
 pub(crate) fn seats(load: &mut Load, topology: &Topology, demand: &Demand, shards: u32) -> Option<Vec<Vec<NodeId>>> {
     let free = load.sites(topology);
     let seats = |_| {
@@ -82,11 +86,11 @@ pub(crate) fn voters(
     chosen.iter().copied().chain(others).collect()
 }
 
-/// Sorts nodes by their rank in their own part, so that the first nodes of all parts come before every second one.
-/// Nodes of equal rank keep their order.
-fn ranked<P: Ord>(nodes: impl Iterator<Item = NodeId>, part: impl Fn(NodeId) -> P) -> Vec<NodeId> {
+/// Sorts items by their rank in their own part, so that the first items of all parts come before every second one.
+/// Items of equal rank keep their order.
+pub(crate) fn ranked<T: Copy, P: Ord>(items: impl Iterator<Item = T>, part: impl Fn(T) -> P) -> Vec<T> {
     let mut seen = BTreeMap::<P, u32>::new();
-    let mut ranked: Vec<_> = nodes
+    let mut ranked: Vec<_> = items
         .map(|id| {
             let rank = seen.entry(part(id)).or_default();
             *rank += 1;
@@ -155,6 +159,12 @@ impl Load {
         taken
     }
 
+    /// Returns the number of nodes in the regions that the demand allows.
+    pub(crate) fn candidates(&self, demand: &Demand) -> usize {
+        let allowed = self.regions.iter().filter(|(number, _)| demand.has_region(**number));
+        allowed.map(|(_, region)| region.copies.len()).sum()
+    }
+
     fn sites(&self, topology: &Topology) -> Vec<Site> {
         self.regions.values().flat_map(|region| region.copies.keys()).map(|id| topology.at(*id)).collect()
     }
@@ -176,7 +186,7 @@ impl Load {
             })?;
             let can = |id: &NodeId| !taken.contains(id) && demand.allows(&others, topology.at(*id));
             let mut nodes: Vec<_> = region.copies.iter_mut().filter(|(id, _)| can(id)).collect();
-            nodes.sort_by_key(|(id, copies)| {
+            nodes.sort_by_cached_key(|(id, copies)| {
                 (crowd(&others, topology.at(**id)).1, **copies, self.others.get(*id), **id)
             });
             let best = nodes.into_iter().find(|(id, _)| demand.leaves_room(&others, topology.at(**id), free));
@@ -196,18 +206,20 @@ impl Load {
 /// If all nodes of a shard lead more than others do, it takes the leader of an earlier shard, which takes that of an
 /// earlier one, and so on to a node that leads least. This is the augmenting path of a flow, so no early choice spoils
 /// the result.
-fn lead_evenly(seats: &[Vec<NodeId>]) -> Vec<NodeId> {
+fn lead_evenly(seats: &[Vec<NodeId>], others: &[NodeId]) -> Vec<NodeId> {
     let mut leads: BTreeMap<NodeId, u32> = seats.iter().flatten().map(|id| (*id, 0)).collect();
+    others.iter().for_each(|id| _ = leads.entry(*id).and_modify(|count| *count += 1));
     let mut leaders: Vec<NodeId> = Vec::new();
+    let mut led_by: BTreeMap<NodeId, BTreeSet<usize>> = BTreeMap::new();
     for (shard, own) in seats.iter().enumerate() {
         let least = leads.values().min().copied();
         // The shard that each node would lead in addition, and the nodes in the order in which they were reached.
         let mut would_lead: BTreeMap<NodeId, usize> = own.iter().map(|id| (*id, shard)).collect();
         let mut reached = own.clone();
-        let mut next = 0;
-        while next < reached.len() && !reached.iter().any(|id| leads.get(id).copied() == least) {
-            let leader = reached[next];
-            for other in (0..shard).filter(|other| leaders[*other] == leader) {
+        let (mut next, mut checked) = (0, 0);
+        while next < reached.len() && !reached[checked..].iter().any(|id| leads.get(id).copied() == least) {
+            checked = reached.len();
+            for other in led_by.get(&reached[next]).into_iter().flatten().copied() {
                 for id in &seats[other] {
                     would_lead.entry(*id).or_insert_with(|| {
                         reached.push(*id);
@@ -223,6 +235,8 @@ fn lead_evenly(seats: &[Vec<NodeId>]) -> Vec<NodeId> {
         loop {
             let led = would_lead[&id];
             let before = std::mem::replace(&mut leaders[led], id);
+            led_by.entry(before).or_default().remove(&led);
+            led_by.entry(id).or_default().insert(led);
             if led == shard {
                 break;
             }

@@ -29,6 +29,7 @@ mod protected_windows; // points that continuous queries leave alone
 mod readers; // read-only replicas
 mod rebalancer; // moves that the cluster makes by itself
 mod recovery; // shards that have lost their majority
+mod replica_sets; // few sets of nodes for the replicas of many shards
 mod reply; // replies and refusals
 mod resize; // changes of the number of shards
 mod restore; // restores under way

@@ -23,6 +23,7 @@ use crate::catalogue::{Catalogue, Shard};
 use crate::departures::Departure;
 use crate::moves::MoveReason;
 use crate::placement::{PLACEMENT_DEFAULT, SpreadGroup};
+use crate::replica_sets::Pairs;
 use crate::topology::{Demand, Site, Topology, crowd};
 
 /// Number of copies that a node gets at a time. More would slow down writes there, and not arrive any sooner.
@@ -135,6 +136,8 @@ struct Rebalancer<'a> {
     seats: BTreeMap<ShardId, Vec<NodeId>>,
     /// Number of copies on each node, once all moves so far are done.
     copies: BTreeMap<(SpreadGroup, NodeId), usize>,
+    /// Nodes that share a shard, once all moves so far are done.
+    pairs: Pairs,
     /// Bytes and writes on each node, once all moves so far are done.
     weights: Weights,
     /// Number of copies that each node would have if the group that is being spread was placed anew.
@@ -179,6 +182,7 @@ impl<'a> Rebalancer<'a> {
             demands,
             seats: BTreeMap::new(),
             copies: BTreeMap::new(),
+            pairs: Pairs::default(),
             weights: Weights::new(&reports.usage),
             share: BTreeMap::new(),
             towards: BTreeMap::new(),
@@ -200,6 +204,7 @@ impl<'a> Rebalancer<'a> {
                 .iter()
                 .for_each(|node| *rebalancer.copies.entry((rebalancer.groups[&shard.id], *node)).or_default() += 1);
             seats.iter().for_each(|node| rebalancer.weights.shift(shard.id, None, Some(*node)));
+            rebalancer.pairs.add(&seats);
             rebalancer.seats.insert(shard.id, seats);
         }
         rebalancer
@@ -309,13 +314,20 @@ impl<'a> Rebalancer<'a> {
         let weight = self.weights.of(shard);
         nodes.sort_by_cached_key(|node| {
             let copies = self.copies_on(self.groups[&shard], *node);
-            (crowd(node), weight.cost_beside(self.weights.on(*node)), copies, *node)
+            (crowd(node), weight.cost_beside(self.weights.on(*node)), copies, self.new_pairs(*node, kept, None), *node)
         });
         let leaves_room = |node: &&NodeId| demand.leaves_room(&others, self.topology.at(**node), free);
         let Some(least) = nodes.iter().find(leaves_room).map(crowd) else { return Destination::Nowhere };
         let takes_more = |node: &&NodeId| self.towards.get(*node).copied().unwrap_or(0) < TOWARDS_MAX;
         let mut best = nodes.iter().filter(|node| crowd(node) == least).filter(takes_more);
         best.find(leaves_room).map_or(Destination::Later, |node| Destination::Node(*node))
+    }
+
+    /// Returns the number of pairs that a copy on `to` adds beside those on `seats`, of which that on `from` goes away.
+    /// It only decides between moves that are otherwise equal.
+    fn new_pairs(&self, to: NodeId, seats: &[NodeId], from: Option<NodeId>) -> usize {
+        let others = seats.iter().copied().filter(|node| Some(*node) != from);
+        if self.catalogue.uses_sets(self.catalogue.nodes().len()) { self.pairs.strangers(to, others) } else { 0 }
     }
 
     /// Says why no node can have a copy.
@@ -337,7 +349,10 @@ impl<'a> Rebalancer<'a> {
 
     fn add(&mut self, wanted: WantedMove) {
         let WantedMove { shard, from, to, .. } = wanted;
-        exchange(self.seats.get_mut(&shard).expect("it is a known shard"), from, to);
+        let seats = self.seats.get_mut(&shard).expect("it is a known shard");
+        self.pairs.remove(seats);
+        exchange(seats, from, to);
+        self.pairs.add(seats);
         from.into_iter().for_each(|from| *self.copies.entry((self.groups[&shard], from)).or_default() -= 1);
         if let Some(to) = to {
             *self.copies.entry((self.groups[&shard], to)).or_default() += 1;

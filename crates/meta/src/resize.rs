@@ -13,7 +13,7 @@ use meridian_types::{Duration, Epoch, EpochId, Mutant, NodeId, ShardId, TimeRang
 use serde::{Deserialize, Serialize};
 
 pub use self::next_step::SealReplies;
-use crate::assignment::{Load, assign};
+use crate::assignment::Load;
 use crate::catalogue::Catalogue;
 use crate::placement::{PlacementChange, PlacementEpoch};
 use crate::reply::{Refused, Reply};
@@ -156,12 +156,7 @@ impl Catalogue {
             let nodes: Vec<NodeId> = self.staying(without).into_iter().map(|(node, _)| node).collect();
             let demand = topology.demand_beside_readers(&change.rules, &change.readers, &nodes);
             let others = self.shards.values().flat_map(|shard| &shard.replicas).map(|replica| replica.node);
-            assign(
-                &mut Load::empty(&topology, nodes.into_iter()).with_ties_broken_by(others),
-                &topology,
-                &demand,
-                count,
-            )
+            self.assign(Load::empty(&topology, nodes.into_iter()).with_ties_broken_by(others), &demand, count, &[])
         });
         let (shards, epoch) = self.add_shards(&change.name, &seats.expect("it was checked that the nodes are there"));
         self.change([Section::Resizes]);

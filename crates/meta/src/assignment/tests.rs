@@ -22,7 +22,8 @@ fn try_assign(
 ) -> Option<Vec<ReplicaNodes>> {
     let topology = topology(nodes, zones);
     let mut load = Load::empty(&topology, nodes.keys().copied());
-    assign(&mut load, &topology, &topology.demand(&Rules::anywhere(replication)), shards)
+    let demand = topology.demand(&Rules::anywhere(replication));
+    Some(with_leaders(seats(&mut load, &topology, &demand, shards)?, &topology, &demand, &[]))
 }
 
 /// Assigns the replicas to as many nodes or more.

@@ -7,8 +7,8 @@ use meridian_types::limits::{PLACEMENTS_MAX, SHARDS_MAX};
 use meridian_types::{Duration, Epoch, NodeId, ShardId, TimeRange, identifier_is_valid};
 use serde::{Deserialize, Serialize};
 
-use super::{PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
-use crate::assignment::{Load, ReplicaNodes, assign};
+use super::{PLACEMENT_CATALOGUE, PlacementEpoch, Rules, SpreadGroup};
+use crate::assignment::{Load, ReplicaNodes};
 use crate::catalogue::{Catalogue, Placement, Shard};
 use crate::readers::ReaderRules;
 use crate::reply::{Refused, Reply};
@@ -136,7 +136,9 @@ impl Catalogue {
         let demand = topology.demand_beside_readers(rules, readers, &nodes);
         let mut load = Load::empty(&topology, nodes.into_iter());
         self.shards.values().flat_map(|shard| &shard.replicas).for_each(|replica| load.add(&topology, replica.node));
-        let seats = assign(&mut load, &topology, &demand, count).expect("it was checked that the nodes are there");
+        let groups = self.spread_groups();
+        let beside: Vec<_> = self.shards.values().filter(|shard| groups[&shard.id] == SpreadGroup::Original).collect();
+        let seats = self.assign(load, &demand, count, &beside).expect("it was checked that the nodes are there");
         let (ids, made) = self.add_shards(name, &seats);
         let id = self.next_epoch();
         self.epochs.insert(id, Epoch { id, range: TimeRange::ALL, table: slot_table(&ids) });

@@ -80,7 +80,8 @@ impl Rebalancer<'_> {
     }
 
     /// Returns the move of one copy that spreads a shard best, if any does. Better is what helps regions, then zones of
-    /// the same region, then bytes and write rate, then the number of copies on the nodes.
+    /// the same region, then bytes and write rate, then the number of copies on the nodes. Of equal moves, it takes the
+    /// one that adds the fewest pairs.
     fn better(&self, shard: ShardId, rooms: &[Room]) -> Option<(NodeId, NodeId)> {
         let (seats, demand, copy) = (&self.seats[&shard], self.demand(shard), self.weights.of(shard));
         let mut best = None;
@@ -106,7 +107,8 @@ impl Rebalancer<'_> {
                     && demand.allows(&others, *at)
                     && self.catalogue.reader_on(shard, *to).is_none()
                 {
-                    best = best.max(Some(((regions, zones, gain, uneven), Reverse((*from, *to)))));
+                    let pairs = Reverse(self.new_pairs(*to, seats, Some(*from)));
+                    best = best.max(Some(((regions, zones, gain, uneven, pairs), Reverse((*from, *to)))));
                 }
             }
         }

@@ -8,7 +8,7 @@ use meridian_types::{Epoch, NodeId, ReplicaId, ShardId, SlotTable, Timestamp, id
 use serde::{Deserialize, Serialize};
 
 use super::{PendingRestore, malformed};
-use crate::assignment::{Load, ReplicaNodes, assign};
+use crate::assignment::{Load, ReplicaNodes};
 use crate::catalogue::{Catalogue, Placement, Shard};
 use crate::placement::{PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementEpoch, Rules};
 use crate::readers::ReaderRules;
@@ -131,7 +131,8 @@ impl Catalogue {
             Some(_) => load = load.with_ties_broken_by(others),
             None => others.for_each(|node| load.add(&topology, node)),
         }
-        let seats = assign(&mut load, &topology, &demand, saved.epoch.table.shards().len() as u32);
+        let beside: Vec<_> = restore.shards().map(|(_, shard)| shard).filter(|_| saved.publication.is_none()).collect();
+        let seats = self.assign(load, &demand, saved.epoch.table.shards().len() as u32, &beside);
         Ok(seats.expect("it was checked that the nodes are there"))
     }
 
