@@ -4,6 +4,7 @@
 
 mod connections; // parallel connections to one node
 mod cork; // small writes that leave together
+mod keep_alive; // pings
 
 use std::convert::Infallible;
 use std::io;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, poll_fn};
 use h2::client::SendRequest;
-use h2::{Ping, Reason, RecvStream, SendStream};
+use h2::{Reason, RecvStream, SendStream};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, Uri};
 use http_body::{Body, Frame};
@@ -28,7 +29,8 @@ use tonic::{ConnectError, Status};
 
 pub use self::connections::ConnectionCount;
 use self::cork::Corked;
-use crate::{ChannelSettings, Clock, Env, Instant, Net, Tasks, deadline};
+use self::keep_alive::{OpenCall, Traffic};
+use crate::{ChannelSettings, Clock, Env, Net, Tasks, deadline};
 
 /// A gRPC channel to one server. It connects at its first use and reconnects after a failure. Clones share the
 /// connection, which ends with the last of them.
@@ -69,6 +71,7 @@ enum Link {
 struct Connection {
     sender: SendRequest<Bytes>,
     is_verified: Arc<AtomicBool>,
+    traffic: Arc<Traffic>,
 }
 
 type Opening = Shared<BoxFuture<'static, Result<Connection, Arc<io::Error>>>>;
@@ -143,7 +146,9 @@ impl NodeChannel {
         }
         let sent = connection.sender.send_request(Request::from_parts(parts, ()), false);
         let (response, stream) = sent.map_err(|error| not_sent(error.to_string()))?;
-        let mut sending = Sending { body, stream, next: None, is_blocked: false, unread: None };
+        let call = connection.traffic.open_call();
+        let mut sending =
+            Sending { body, stream, traffic: connection.traffic, next: None, is_blocked: false, unread: None };
         // Most requests are one message, which is there already.
         let unread = match poll_fn(|cx| Poll::Ready(Pin::new(&mut sending).poll(cx))).await {
             Poll::Ready(()) => None,
@@ -155,7 +160,7 @@ impl NodeChannel {
             }
         };
         let response = response.await.map_err(|error| Status::from_error(error.into()))?;
-        Ok(response.map(|stream| Reply { stream, is_read: false, _alive: unread }))
+        Ok(response.map(|stream| Reply { stream, is_read: false, _alive: unread, _call: call }))
     }
 
     /// Adds the server to the path of a call.
@@ -209,9 +214,9 @@ async fn connect(
     settings: ChannelSettings,
 ) -> io::Result<Connection> {
     let conn = net.connect(to).await?;
-    let last_read = Arc::new(Mutex::new(clock.now()));
-    let (heard, now) = (Arc::clone(&last_read), Arc::clone(clock));
-    let io = Corked::new(InspectReader::new(conn, move |_: &[u8]| *heard.lock() = now.now()));
+    let traffic = Arc::new(Traffic::new(clock.now()));
+    let (heard, now) = (Arc::clone(&traffic), Arc::clone(clock));
+    let io = Corked::new(InspectReader::new(conn, move |_: &[u8]| heard.note_read(now.now())));
     let mut builder = h2::client::Builder::new();
     builder
         .initial_window_size(settings.stream_window)
@@ -220,51 +225,27 @@ async fn connect(
         .enable_push(false);
     let (sender, mut connection) = builder.handshake(io.clone()).await.map_err(io::Error::other)?;
     let pings = connection.ping_pong().expect("nobody has taken them");
-    let (clock, to) = (Arc::clone(clock), to.to_owned());
+    let (clock, to, watched) = (Arc::clone(clock), to.to_owned(), Arc::clone(&traffic));
     tasks.spawn(async move {
         let connection = poll_fn(|cx| match (connection.poll_unpin(cx), io.poll_uncork(cx)) {
             (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
             (polled, _) => polled.map_err(io::Error::other),
         });
-        let silence = watch(&*clock, settings, pings, &last_read);
+        let silence = watched.watch(&*clock, settings, pings);
         tokio::select! {
             biased;
             ended = connection => tracing::debug!(to, error = ended.err().map(tracing::field::display), "closed"),
             () = silence => tracing::debug!(to, "closed: the other side answers no pings"),
         }
     });
-    Ok(Connection { sender, is_verified: Arc::default() })
-}
-
-/// Pings the server whenever it has been silent. Ends once a ping is not answered in time.
-async fn watch(clock: &dyn Clock, settings: ChannelSettings, mut pings: h2::PingPong, last_read: &Mutex<Instant>) {
-    loop {
-        let quiet = *last_read.lock() + settings.keep_alive_interval;
-        if clock.now() < quiet {
-            clock.sleep_until(quiet).await;
-            continue;
-        }
-        // h2 takes no further ping before this one's answer was polled, so a late answer is still awaited.
-        let mut pong = pin!(pings.ping(Ping::opaque()));
-        let mut until = clock.now() + settings.keep_alive_timeout;
-        loop {
-            let answered = deadline(clock, until, &mut pong).await;
-            // A server that keeps sending may be too busy for pings. One that pauses and still owes the answer does not
-            // hear this side any more.
-            until = *last_read.lock() + settings.keep_alive_interval;
-            match answered {
-                Ok(Ok(_)) => break,
-                Err(_) if clock.now() < until => {}
-                _ => return,
-            }
-        }
-    }
+    Ok(Connection { sender, is_verified: Arc::default(), traffic })
 }
 
 /// Sends the messages of a request, as far as the server's flow control allows.
 struct Sending {
     body: tonic::body::Body,
     stream: SendStream<Bytes>,
+    traffic: Arc<Traffic>,
     /// The last part that was made. It waits until it is known if another one follows, because the end of the stream
     /// travels with the last part.
     next: Option<Bytes>,
@@ -280,6 +261,7 @@ impl Sending {
             return if is_last { self.stream.send_data(Bytes::new(), true) } else { Ok(()) };
         };
         self.stream.send_data(part, is_last)?;
+        self.traffic.note_sent();
         if !is_last {
             self.stream.reserve_capacity(1);
             self.is_blocked = self.stream.capacity() == 0;
@@ -348,6 +330,7 @@ pub struct Reply {
     is_read: bool,
     /// Ends the rest of the request when the reply is dropped.
     _alive: Option<oneshot::Sender<Infallible>>,
+    _call: OpenCall,
 }
 
 impl Body for Reply {

@@ -199,6 +199,22 @@ async fn a_silent_server_is_given_up() {
     assert_eq!(echo(&mut channel, vec![part(b"x")]).await.expect("a new connection"), "x");
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_idle_connection_is_seldom_pinged() {
+    let (mut channel, state) = channel();
+    let clock = Arc::clone(&channel.0.clock);
+    let writes_in_a_minute = async || {
+        let before = state.writes.load(Ordering::Relaxed);
+        clock.sleep(Duration::from_secs(60)).await;
+        state.writes.load(Ordering::Relaxed) - before
+    };
+    echo(&mut channel, vec![part(b"x")]).await.expect("an answer");
+    assert!(writes_in_a_minute().await <= 11);
+    let _open = channel.call(request(stream::iter([part(b"x")]).chain(stream::pending()))).await.expect("a stream");
+    assert!(writes_in_a_minute().await >= 25, "the call waits at first");
+    assert!(writes_in_a_minute().await <= 11);
+}
+
 /// Reads HTTP/2 frames up to the next ping, and returns the frame that answers it.
 async fn next_pong(io: &mut DuplexStream) -> Vec<u8> {
     loop {
@@ -220,7 +236,7 @@ const WINDOW_UPDATE: [u8; 13] = [0, 0, 4, 8, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 async fn a_server_that_talks_now_and_then_but_hears_nothing_is_left() {
     let (channel, state) = channel();
     *state.silent.lock() = Some(Vec::new());
-    channel.connection().await.expect("connected");
+    let _waiting = channel.connection().await.expect("connected").traffic.open_call();
     let mut io = state.silent.lock().as_mut().and_then(Vec::pop).expect("the server's end");
     io.write_all(&SETTINGS).await.expect("open");
     let mut open = Vec::new();
@@ -235,7 +251,7 @@ async fn a_server_that_talks_now_and_then_but_hears_nothing_is_left() {
 async fn a_late_pong_does_not_close_the_connection() {
     let (channel, state) = channel();
     *state.silent.lock() = Some(Vec::new());
-    channel.connection().await.expect("connected");
+    let _waiting = channel.connection().await.expect("connected").traffic.open_call();
     let mut io = state.silent.lock().as_mut().and_then(Vec::pop).expect("the server's end");
     io.read_exact(&mut [0; 24]).await.expect("the preface");
     io.write_all(&SETTINGS).await.expect("open");
