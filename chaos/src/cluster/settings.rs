@@ -26,7 +26,12 @@ pub(crate) fn small_node(host: &str, join: Vec<String>, newest: ClusterVersion) 
         },
         cold: <_>::default(),
         timing: Timing::default(),
-        log: LogSettings { segment_bytes: 64 << 10, bytes_max: 512 << 10, ..LogSettings::default() },
+        log: LogSettings {
+            segment_bytes: 64 << 10,
+            first_segment_bytes: 16 << 10,
+            bytes_max: 512 << 10,
+            ..LogSettings::default()
+        },
         newest,
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use meridian_env::Instant;
 use meridian_raft::{DiskLevel, DiskRoom, LogSettings};
 
-/// Segments in the reserve, besides the space for rows that are in no file yet.
+/// Segments in the reserve, besides the space for rows that are in no file yet. These are as small as the log's own.
 const RESERVE: u64 = 4;
 /// Available segments below which the disk is exhausted, below which it is full, and from which it has space again.
 const EXHAUSTED: u64 = 2;
@@ -58,6 +58,7 @@ impl SpaceSample {
 /// Level of a disk over time.
 #[derive(Debug)]
 pub(super) struct SpaceGauge {
+    first_segment_bytes: u64,
     segment_bytes: u64,
     log_bytes_max: u64,
     /// At most `Full`.
@@ -68,6 +69,7 @@ pub(super) struct SpaceGauge {
 impl SpaceGauge {
     pub(super) fn new(log: &LogSettings) -> Self {
         Self {
+            first_segment_bytes: log.first_segment_bytes.min(log.segment_bytes),
             segment_bytes: log.segment_bytes,
             log_bytes_max: log.bytes_max,
             level: DiskLevel::Enough,
@@ -92,8 +94,10 @@ impl SpaceGauge {
 
     /// Returns the size that the reserve should have. It shrinks only if its space is needed.
     pub(super) fn reserve_bytes(&self, sample: &SpaceSample) -> u64 {
-        let least = RESERVE * self.segment_bytes;
-        let needed = least + sample.unflushed / self.segment_bytes * self.segment_bytes;
+        // No segment is larger than the log, and the next one is at most twice as large.
+        let segment_bytes = sample.log.clamp(self.first_segment_bytes, self.segment_bytes);
+        let least = RESERVE * segment_bytes;
+        let needed = least + sample.unflushed / segment_bytes * segment_bytes;
         match () {
             () if self.is_full(sample) => 0,
             () if sample.free < least => needed,
@@ -198,6 +202,15 @@ mod tests {
             let sample = SpaceSample { free, reserve, unflushed, ..SpaceSample::default() };
             assert_eq!(gauge().reserve_bytes(&sample), wanted, "{sample:?}");
         }
+    }
+
+    #[test]
+    fn the_reserve_grows_with_the_log() {
+        let reserve_mib = |log_mib: u64| {
+            let sample = SpaceSample { free: 100 << 30, log: log_mib << 20, ..SpaceSample::default() };
+            SpaceGauge::new(&LogSettings::default()).reserve_bytes(&sample) >> 20
+        };
+        assert_eq!([0, 2, 6, 30, 1_000].map(reserve_mib), [8, 8, 24, 120, 128]);
     }
 
     #[test]

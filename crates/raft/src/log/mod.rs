@@ -50,9 +50,12 @@ pub(crate) type LogCallback = Box<dyn FnOnce(Result<(), Halt>) + Send>;
 /// Size limits of the log.
 #[derive(Clone, Debug)]
 pub struct LogSettings {
-    /// Size of a segment in bytes, rounded up to whole sectors. A commit that is larger still fits, because its segment
-    /// grows.
+    /// Size of a full segment in bytes, rounded up to whole sectors. A commit that is larger still fits, because its
+    /// segment grows.
     pub segment_bytes: u64,
+    /// Size of the first segment after a start, if that is less. Each further one is twice as large, so the log takes
+    /// space as it is used.
+    pub first_segment_bytes: u64,
     /// Bytes of synced entries that stay in memory, over all groups. Entries that are not synced yet come on top.
     pub cache_bytes: usize,
     /// Most bytes of records in one group commit. A commit always takes at least one record.
@@ -67,7 +70,13 @@ const COPY_SHARE: u64 = 8;
 
 impl Default for LogSettings {
     fn default() -> Self {
-        Self { segment_bytes: 32 << 20, cache_bytes: 16 << 20, batch_bytes_max: 4 << 20, bytes_max: 1 << 30 }
+        Self {
+            segment_bytes: 32 << 20,
+            first_segment_bytes: 2 << 20,
+            cache_bytes: 16 << 20,
+            batch_bytes_max: 4 << 20,
+            bytes_max: 1 << 30,
+        }
     }
 }
 
@@ -116,6 +125,7 @@ impl Log {
             tasks: env.tasks.clone(),
             dir: dir.to_owned(),
             bytes: segment_bytes,
+            first_bytes: settings.first_segment_bytes.max(2 * SECTOR),
             shared: Arc::clone(&shared),
         };
         let cleaner = Cleaner::new(&preallocator);

@@ -79,27 +79,36 @@ pub(super) struct Preallocator {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) tasks: Tasks,
     pub(super) dir: PathBuf,
-    /// Size of a segment in bytes.
+    /// Size of a full segment in bytes.
     pub(super) bytes: u64,
+    /// Size of the first segment, unless a larger one was prepared before the start.
+    pub(super) first_bytes: u64,
     pub(super) shared: Arc<SharedLog>,
+}
+
+/// A segment that is ready for use.
+pub(super) struct PreparedSegment {
+    pub(super) file: Arc<dyn File>,
+    pub(super) bytes: u64,
 }
 
 /// A segment that is being prepared.
 pub(super) struct PendingSegment {
     pub(super) number: u64,
-    task: JoinHandle<Result<Arc<dyn File>, StopReason>>,
+    bytes: u64,
+    task: JoinHandle<Result<PreparedSegment, StopReason>>,
     /// Number of its bytes that should be ready.
     wanted: watch::Sender<u64>,
 }
 
 impl PendingSegment {
-    /// Keeps the preparation ahead of the writer, which has filled the current segment up to `offset`.
-    pub(super) fn keep_ahead_of(&self, offset: u64) {
-        self.wanted.send_replace(2 * offset);
+    /// Keeps the preparation ahead of the writer, which has filled `offset` of the `len` bytes of the current segment.
+    pub(super) fn keep_ahead_of(&self, offset: u64, len: u64) {
+        self.wanted.send_replace(2 * offset * self.bytes.div_ceil(len));
     }
 
     /// Waits until the whole segment is ready.
-    pub(super) async fn finish(self) -> Result<Arc<dyn File>, StopReason> {
+    pub(super) async fn finish(self) -> Result<PreparedSegment, StopReason> {
         self.wanted.send_replace(u64::MAX);
         let stopped = |_| Err(StopReason::Failed(Halt::new("the job that makes log segments was stopped")));
         self.task.await.unwrap_or_else(stopped)
@@ -114,10 +123,12 @@ impl PendingSegment {
 }
 
 impl Preallocator {
-    /// Starts to prepare segment `number`, with the file `spare` if there is one. Must be called within a runtime.
-    pub(super) fn start(&self, number: u64, spare: Option<Arc<dyn File>>) -> PendingSegment {
+    /// Starts to prepare segment `number`, with the file `spare` if there is one. It gets `bytes`, but no more than a
+    /// full one has. Must be called within a runtime.
+    pub(super) fn start(&self, number: u64, bytes: u64, spare: Option<Arc<dyn File>>) -> PendingSegment {
+        let bytes = bytes.min(self.bytes);
         let (wanted, asked) = watch::channel(0);
-        let (shared, make) = (Arc::clone(&self.shared), self.clone().make(number, spare, asked));
+        let (shared, make) = (Arc::clone(&self.shared), self.clone().make(number, bytes, spare, asked));
         let task = self.tasks.spawn(async move {
             let made = make.await;
             // The writer asks for the result only when its segment is full, and a failed sync must end the log at once.
@@ -126,15 +137,16 @@ impl Preallocator {
             }
             made
         });
-        PendingSegment { number, task, wanted }
+        PendingSegment { number, bytes, task, wanted }
     }
 
     async fn make(
         self,
         number: u64,
+        bytes: u64,
         mut spare: Option<Arc<dyn File>>,
         mut wanted: watch::Receiver<u64>,
-    ) -> Result<Arc<dyn File>, StopReason> {
+    ) -> Result<PreparedSegment, StopReason> {
         let mut space = SpaceWait::new(&self.shared, &self.clock);
         let mut made = 0;
         loop {
@@ -143,20 +155,21 @@ impl Preallocator {
                 return Err(StopReason::Ended);
             }
             let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
-            let (of, file) = (self.bytes, spare.take());
+            let file = spare.take();
             let (to, job): (u64, Job) = match self.shared.take_retired() {
                 Some((old, file)) => {
-                    (of, Box::new(move || segment::reuse(&*disk, &dir, number, old, &*file).map(|()| file)))
+                    // Only full segments are retired.
+                    (self.bytes, Box::new(move || segment::reuse(&*disk, &dir, number, old, &*file).map(|()| file)))
                 }
                 None => {
-                    let to = of.min(made + STEP_BYTES);
-                    (to, Box::new(move || segment::prepare(&*disk, &dir, number, (to, of), file)))
+                    let to = bytes.min(made + STEP_BYTES);
+                    (to, Box::new(move || segment::prepare(&*disk, &dir, number, (to, bytes), file)))
                 }
             };
             match run(&*self.work, Class::Preallocate, job).await {
-                Ok(file) if to == self.bytes => {
-                    self.shared.prepared(number, self.bytes);
-                    return Ok(file);
+                Ok(file) if to >= bytes => {
+                    self.shared.prepared(number, to);
+                    return Ok(PreparedSegment { file, bytes: to });
                 }
                 Ok(file) => (made, spare) = (to, Some(file)),
                 Err(PrepareError::Failed(halt)) => return Err(StopReason::Failed(halt)),

@@ -38,12 +38,14 @@ pub(super) struct ResumePoint {
     pub(super) number: u64,
     /// File of the new segment, if it was preallocated and never used.
     pub(super) spare: Option<Arc<dyn File>>,
+    /// Size of that file, or 0.
+    pub(super) spare_bytes: u64,
     /// Files to remove once the new segment is in use. Not before: the highest number with which a segment began must
     /// always be on disk, or it would be assigned twice.
     pub(super) unused: Vec<u64>,
 }
 
-/// Recovers the log in `dir`, which is created if it is missing. New segments will have `segment_bytes` bytes.
+/// Recovers the log in `dir`, which is created if it is missing. New segments have up to `segment_bytes` bytes.
 pub(super) fn recover(disk: &dyn Disk, dir: &Path, segment_bytes: u64) -> Result<RecoveredLog, Halt> {
     let mut directory = LogDirectory::read(disk, dir)?;
     let mut replay = Replay::default();
@@ -58,7 +60,9 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, segment_bytes: u64) -> Result
     let groups = replay.finish()?;
     let (number, spare) = directory.next(segment_bytes)?;
     let previous = directory.chain.last().map_or(0, |newest| newest.header.number);
-    let resume = ResumePoint { previous, previous_end: end, number, spare, unused: numbers(&directory.unused) };
+    let (spare_bytes, spare) = spare.map_or((0, None), |spare| (spare.len, Some(spare.file)));
+    let unused = numbers(&directory.unused);
+    let resume = ResumePoint { previous, previous_end: end, number, spare, spare_bytes, unused };
     let files =
         directory.chain.into_iter().map(|segment| (segment.header.number, (segment.file, segment.len))).collect();
     Ok(RecoveredLog { groups, files, resume })
@@ -115,12 +119,12 @@ impl LogDirectory {
     /// Returns the number of the segment in which the log continues, and its file if one was preallocated. Such a file
     /// was never in use, so it holds no bytes of an earlier segment with this number. It lets a node start on a full
     /// disk.
-    fn next(&mut self, segment_bytes: u64) -> Result<(u64, Option<Arc<dyn File>>), Halt> {
+    fn next(&mut self, segment_bytes: u64) -> Result<(u64, Option<SegmentFile>), Halt> {
         let highest = self.unused.iter().position(|unused| unused.header.number == self.highest);
         if let Some(at) = highest.filter(|at| self.unused[*at].len <= segment_bytes)
             && is_untouched(&self.unused[at])?
         {
-            return Ok((self.highest, Some(self.unused.remove(at).file)));
+            return Ok((self.highest, Some(self.unused.remove(at))));
         }
         let number = self.highest.checked_add(1).ok_or_else(|| Halt::new("segment numbers are used up"))?;
         Ok((number, None))

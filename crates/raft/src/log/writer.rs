@@ -11,8 +11,8 @@ use meridian_env::{Class, File, Halt, run};
 use meridian_types::Mutant;
 
 use super::index::{GroupMetadata, step_metadata};
-use super::preallocate::{PendingSegment, Preallocator, StopReason};
-use super::record::{Key, commit_span, encode_commit};
+use super::preallocate::{PendingSegment, Preallocator, PreparedSegment, StopReason};
+use super::record::{Key, SECTOR, commit_span, encode_commit};
 use super::recover::ResumePoint;
 use super::segment::{self, Header};
 use super::state::{Batch, QueueItem};
@@ -71,8 +71,9 @@ impl Writer {
 
     async fn write_all(&mut self, resume: ResumePoint) -> Result<(), AbortedWrite> {
         let shared = Arc::clone(&self.preallocator.shared);
-        let ResumePoint { previous, previous_end, number, spare, unused } = resume;
-        self.next = Some(self.preallocator.start(number, spare));
+        let ResumePoint { previous, previous_end, number, spare, spare_bytes, unused } = resume;
+        let bytes = spare_bytes.max(self.preallocator.first_bytes).next_multiple_of(SECTOR);
+        self.next = Some(self.preallocator.start(number, bytes, spare));
         let mut current = self.begin(previous, previous_end).await.map_err(|stop| (stop, Vec::new()))?;
         shared.add_unused(unused);
         while let Some(batch) = shared.next_batch(self.batch_bytes_max).await {
@@ -117,7 +118,7 @@ impl Writer {
         }
         self.preallocator.shared.count_commit(span, self.preallocator.clock.now() - begun);
         current.offset += span;
-        self.next.iter().for_each(|next| next.keep_ahead_of(current.offset));
+        self.next.iter().for_each(|next| next.keep_ahead_of(current.offset, current.len));
         self.buffer = buffer;
         for (key, record) in batch.records() {
             step_metadata(&mut self.metadata, key, record).expect("it was checked when it was queued");
@@ -149,10 +150,9 @@ impl Writer {
         let number = next.number;
         assert!(number > previous, "segment {number} follows {previous}, but numbers are never reused");
         self.preallocator.shared.set_lacks_segment(true);
-        let file = next.finish().await?;
+        let PreparedSegment { file, bytes: reserved } = next.finish().await?;
         self.preallocator.shared.set_lacks_segment(false);
-        self.next = Some(self.preallocator.start(number + 1, None));
-        let reserved = self.preallocator.bytes;
+        self.next = Some(self.preallocator.start(number + 1, 2 * reserved, None));
         let opening = segment::opening_bytes(&self.metadata);
         if opening > reserved {
             self.preallocator.grow(&file, number, opening).await?;

@@ -315,6 +315,19 @@ async fn a_disk_that_was_full_while_a_segment_was_made_in_steps_is_written_to_ag
 }
 
 #[tokio::test(start_paused = true)]
+async fn segments_begin_small_and_double() {
+    let host = host(38);
+    let settings = LogSettings { segment_bytes: 1 << 20, first_segment_bytes: 256 << 10, ..small() };
+    let log = Log::open(&host.env(), &dir(), settings).await.expect("opens");
+    let group = log.group(G1.0, G1.1);
+    for index in 0..28 {
+        append(&group, vec![entry(index, &"x".repeat(80 << 10))]).await.expect("there is space");
+    }
+    let kib = Vec::from_iter(segments(&host).iter().map(|name| len(&host, name) >> 10));
+    assert_eq!(kib[..4], [256, 512, 1_024, 1_024]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_the_log_gives_back_is_space_too() {
     let host = host(33);
     let env = host.env();

@@ -226,6 +226,8 @@ async fn lives(seed: u64) -> (u64, u64) {
     let segment_bytes = (1 + seed % 2) * writer::BLOCK_BYTES;
     let bytes_max = segment_bytes.saturating_mul([3, 6, 10, u64::MAX][rng.below(4) as usize]);
     let settings = LogSettings { segment_bytes, bytes_max, cache_bytes: rng.below(4096) as usize, ..small() };
+    let first_segment_bytes = if seed.is_multiple_of(3) { 2 * SECTOR } else { segment_bytes };
+    let settings = LogSettings { first_segment_bytes, ..settings };
     let (mut state, mut wear) = (BTreeMap::new(), (0, 0));
     let (mut log, mut meter, mut env) = reopen(&host, &settings, &rng).await;
     for round in 0..6 {
