@@ -6,6 +6,7 @@
 //! - `growth` measures how the cost of queries grows with the points.
 //! - `failover` measures how long writes wait when a leader dies.
 //! - `engine` measures the storage engine of one shard alone.
+//! - `platform` runs many nodes in several cities.
 //! - `bars` reports which performance targets are reached.
 //! - `profile` shows which threads and stages take the CPU time of a point.
 //!
@@ -91,6 +92,8 @@ enum What {
     Profile(profile::Args),
     /// Start nodes and a router, write and query at a rate, and report the CPU time, memory and traffic of that.
     Costs(bars::costs::CostsArgs),
+    /// Start many nodes in several cities, use them, lose a city, change nodes, and report costs and times.
+    Platform(bars::platform::PlatformArgs),
     /// Measure each bar that was set, and say which hold. Exit code 0 only if all do.
     Bars(bars::Args),
 }
@@ -107,6 +110,7 @@ fn main() -> ExitCode {
         What::Failover(args) => failover::start(&args).map(done).map_err(|error| error.to_string()),
         What::Profile(args) => profile::start(&args).map_err(|error| error.to_string()),
         What::Costs(args) => bars::costs::start(&args).map(done).map_err(|error| error.to_string()),
+        What::Platform(args) => bars::platform::start(&args).map(done).map_err(|error| error.to_string()),
         What::Bars(args) => bars::start(&args).map_err(|error| error.to_string()),
     };
     let (text, code) = match report {

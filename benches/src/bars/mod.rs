@@ -18,6 +18,7 @@ mod latency; // writes at half load against the disk
 mod lines; // line protocol against VictoriaMetrics
 mod measure; // the names of all measurements
 mod million; // a million series, asked and started
+pub(crate) mod platform; // many nodes in several cities
 mod pods; // rows of pods, and checked queries
 mod prometheus; // remote write and PromQL
 mod report; // prints figures as they come

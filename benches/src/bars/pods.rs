@@ -84,7 +84,11 @@ pub(super) struct CheckedQuery {
 
 impl CheckedQuery {
     pub(super) fn influxql(text: &str, column: &'static str, total: u64) -> Self {
-        Self { path: path("/query", &[("db", DATABASE), ("q", text)]), body: String::new(), column, total }
+        Self::influxql_in(DATABASE, text, column, total)
+    }
+
+    pub(super) fn influxql_in(database: &str, text: &str, column: &'static str, total: u64) -> Self {
+        Self { path: path("/query", &[("db", database), ("q", text)]), body: String::new(), column, total }
     }
 
     /// Runs the query on a new connection, and returns the seconds from the request to the last byte.
@@ -103,7 +107,7 @@ impl CheckedQuery {
         Ok(count)
     }
 
-    async fn run_on(&self, env: &Env, connection: &mut KeptConnection) -> ClusterResult<f64> {
+    pub(super) async fn run_on(&self, env: &Env, connection: &mut KeptConnection) -> ClusterResult<f64> {
         let request = HttpRequest::post(&self.path, self.body.clone()).header("accept", "application/csv");
         let start = env.clock.now();
         let response = connection.demand(env, &request).await?;

@@ -20,6 +20,8 @@ use crate::registers::TrialError;
 
 /// Number of storage nodes of a trial.
 pub const NODES: usize = 3;
+/// Most nodes whose addresses a process is started with.
+const SEEDS_MAX: usize = 8;
 /// Number of attempts to begin the cluster. A process needs some time until it listens.
 const INIT_TRIES: u32 = 200;
 /// Exit code of a command that has certainly changed nothing and may be repeated.
@@ -50,8 +52,12 @@ pub struct ClusterSetup {
     pub meridian: PathBuf,
     /// The folder below which the cluster gets one of its own.
     pub parent: PathBuf,
-    /// Number of nodes, each in its own region.
+    /// Number of nodes with which the cluster is formed.
     pub nodes: usize,
+    /// Number of further nodes, which get addresses and are started by the caller.
+    pub later_nodes: usize,
+    /// Number of regions, in which nodes and routers take turns. Without one, each node has its own, and routers none.
+    pub regions: Option<usize>,
     /// Number of routers.
     pub routers: usize,
     /// Number of shards.
@@ -75,6 +81,8 @@ impl ClusterSetup {
             meridian: meridian.to_owned(),
             parent: parent.to_owned(),
             nodes: NODES,
+            later_nodes: 0,
+            regions: None,
             routers: 1,
             shards: 8,
             faults: Vec::new(),
@@ -131,6 +139,7 @@ impl Cluster {
         setup.meridian = std::path::absolute(&setup.meridian)?;
         let dir = tempfile::Builder::new().prefix("meridian-cluster-").tempdir_in(&setup.parent)?;
         let is_apart = setup.faults.iter().any(|kind| kind.needs_privileges());
+        assert!(!is_apart || setup.later_nodes == 0, "only the first nodes get networks");
         let network = is_apart.then(|| Network::make(setup.nodes)).transpose()?;
         let mut disks = Vec::new();
         if setup.faults.iter().any(|kind| matches!(kind, Kind::PowerCut | Kind::FullDisk | Kind::FailingSync)) {
@@ -140,7 +149,7 @@ impl Cluster {
         }
         let addresses = match is_apart {
             true => addresses_apart(&setup),
-            false => free_addresses(env, 3 * setup.nodes + 2 * setup.routers).await?,
+            false => free_addresses(env, 3 * (setup.nodes + setup.later_nodes) + 2 * setup.routers).await?,
         };
         let certificates = match setup.security {
             Security::Plain => None,
@@ -151,8 +160,9 @@ impl Cluster {
         };
         let mut addresses = addresses.into_iter();
         let mut next = || addresses.next().expect("each port has an address");
-        let nodes =
-            (0..setup.nodes).map(|_| Node { data: next(), raft: next(), http: next(), process: None }).collect();
+        let nodes = (0..setup.nodes + setup.later_nodes)
+            .map(|_| Node { data: next(), raft: next(), http: next(), process: None })
+            .collect();
         let routers = (0..setup.routers).map(|_| Router { http: next(), grpc: next(), process: None }).collect();
         Ok(Self { setup, nodes, routers, network, disks, certificates, dir })
     }
@@ -160,7 +170,7 @@ impl Cluster {
     /// Starts all processes. Returns once the cluster is formed, when its routers may not be ready yet. Call it from
     /// the thread that waits for the end, because all processes die with the thread that started them.
     pub async fn start(&mut self, env: &Env) -> Result<(), TrialError> {
-        (0..self.nodes.len()).try_for_each(|node| self.start_node(node))?;
+        (0..self.setup.nodes).try_for_each(|node| self.start_node(node))?;
         self.init_cluster(env).await?;
         (0..self.routers.len()).try_for_each(|router| self.start_router(router))
     }
@@ -243,7 +253,8 @@ impl Cluster {
         };
         let data = self.disks.get(node).map_or_else(|| self.dir.path().to_owned(), Disk::mounted).join(&name);
         command.arg("node").arg("--data").arg(data);
-        command.args(["--region", &format!("r{}", node + 1), "--join", &self.nodes().join(",")]);
+        let region = self.setup.regions.map_or(node, |regions| node % regions);
+        command.args(["--region", &format!("r{}", region + 1), "--join", &self.seeds()]);
         command.args(["--listen-data", &at.data, "--listen-raft", &at.raft, "--listen-http", &at.http]);
         clean(&mut command).args(self.listening_flag("node")).args(self.threads_flag());
         if self.setup.has_small_limits {
@@ -263,7 +274,8 @@ impl Cluster {
     pub fn start_router(&mut self, router: usize) -> Result<(), TrialError> {
         let Router { http, grpc, .. } = &self.routers[router];
         let mut command = Command::new(&self.setup.meridian);
-        command.args(["router", "--nodes", &self.nodes().join(","), "--http", http, "--grpc", grpc]);
+        command.args(["router", "--nodes", &self.seeds(), "--http", http, "--grpc", grpc]);
+        command.args(self.setup.regions.map(|regions| format!("--region=r{}", router % regions + 1)));
         if self.setup.has_small_limits {
             // Many pauses are longer than this timeout, so that some outcomes are unknown.
             command.args(["--request-timeout", "1s"]);
@@ -272,6 +284,10 @@ impl Cluster {
         let name = format!("router{}", router + 1);
         self.routers[router].process = Some(Process::start(&name, command, &self.log(&name))?);
         Ok(())
+    }
+
+    fn seeds(&self) -> String {
+        self.nodes()[..self.setup.nodes.min(SEEDS_MAX)].join(",")
     }
 
     fn threads_flag(&self) -> Option<String> {
