@@ -222,6 +222,7 @@ impl ClusterClock {
                 let comparison = compare(own, &self.groups.clocks());
                 state.compared = Some((comparison, since_boot, own));
                 state.observe(comparison, since_boot);
+                self.groups.set_majority_time(comparison.agreed.filter(|_| comparison.is_first_hand));
                 state.agreed.inspect(|agreed| self.groups.set_steady_time(agreed.steady.beside(agreed.last)));
                 comparison
             }

@@ -96,7 +96,7 @@ impl Collector for NodeCollector {
         let help = "1 while this node has started from an older copy of its directory, and has not caught up";
         gauge(&mut encoder, "meridian_node_rolled_back", help, process.raft.generations().is_rolled_back().into())?;
         log(&mut encoder, &process.raft.log_figures())?;
-        let help = "1 for each other node that answers this one";
+        let help = "1 for each neighbour that answers this node. A voter of the catalogue has all nodes as neighbours";
         let mut reachable = encoder.encode_descriptor("meridian_node_reachable", help, None, MetricType::Gauge)?;
         for (node, answers) in process.raft.reachable() {
             reachable.encode_family(&[("node", node.to_string())])?.encode_gauge(&u64::from(answers))?;

@@ -4,6 +4,7 @@ pub(crate) mod fences; // dropped measurements and changed default policies, in 
 pub(crate) mod leaders; // who should lead, and transfers
 mod lifecycle; // starts and replaces the replicas of this node
 pub(crate) mod members; // members of the groups that this node leads
+mod peers; // the nodes with which this one shares shards
 pub(crate) mod purge; // ends the grace periods of dropped databases
 pub(crate) mod readers; // readers of the groups that this node leads
 mod readiness; // tells whether a rolling restart may go on

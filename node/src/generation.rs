@@ -72,7 +72,7 @@ pub(crate) async fn run(replicas: Replicas, mut stored: GenerationRecord) {
     }
 }
 
-/// True once a majority of the nodes has compared generations. An old copy that was started again and again on its own
+/// True once a majority of the neighbours has compared generations. An old copy that was started again and again on its own
 /// would otherwise overtake the generation that the others know.
 fn may_advance(meta: &MetaReplica) -> bool {
     let others = meta.process.raft.reachable();

@@ -269,7 +269,7 @@ impl NodeStart<'_> {
             newest: config.newest,
             started: env.clock.wall(),
             dir: data_dir.path().into(),
-            client: Cluster::connect_to(env, &identity.cluster, seeds),
+            client: Cluster::connect_node(env, &identity.cluster, seeds),
             clock: Arc::new(ClusterClock::new(env, groups.clone(), time)),
             raft: groups,
             disk: Arc::clone(&service.disk),

@@ -20,7 +20,7 @@ use tonic_health::server::HealthReporter;
 use crate::join::Phase;
 use crate::service::{NodeService, PeerGuard, check_role};
 
-/// Time between two pings to a caller. Callers ping more often, so this only finds those that are gone.
+/// Time between two pings to a caller. Callers ping more often while they wait, so this only finds those that are gone.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest wait for the first call on a connection that is turned away.
 const FIRST_CALL_MAX: Duration = Duration::from_millis(500);

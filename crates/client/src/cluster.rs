@@ -33,7 +33,7 @@ mod task_store; // Flux tasks
 pub(crate) mod time; // the time of the cluster
 mod votes; // confirms leaders by a majority
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -110,6 +110,10 @@ pub(crate) struct Inner {
     /// asked first. The flag is true if the call failed at once, so that asking again costs little.
     silent: Mutex<BTreeMap<NodeId, (Instant, bool)>>,
     pub(crate) probes: Mutex<BTreeMap<NodeId, ProbeResult>>,
+    /// Nodes for which a long call waits, and which the next probes must therefore ask.
+    awaited: Mutex<BTreeSet<NodeId>>,
+    /// True in a node. In a large cluster, it measures only those that it has called.
+    calls_few_nodes: bool,
     /// Region of this process, if it has named one.
     region: Mutex<Option<String>>,
     /// True once there is a region, or a read with a staleness bound. The catalogue is then watched on a near node.
@@ -137,6 +141,8 @@ impl Inner {
             version_apart: Mutex::default(),
             silent: Mutex::default(),
             probes: Mutex::default(),
+            awaited: Mutex::default(),
+            calls_few_nodes: false,
             region: Mutex::default(),
             reads_nearby: AtomicBool::new(false),
             conflict: watch::Sender::new(None),
@@ -216,6 +222,14 @@ impl Cluster {
     #[doc(hidden)]
     pub fn connect_to(env: &Env, cluster: &str, seeds: Vec<String>) -> Self {
         let inner = Inner::new(env);
+        inner.channels.bind(cluster);
+        Self::start(inner, seeds)
+    }
+
+    /// Like [`Cluster::connect_to`], for a node, which seldom calls another one than the leader of the catalogue.
+    #[doc(hidden)]
+    pub fn connect_node(env: &Env, cluster: &str, seeds: Vec<String>) -> Self {
+        let inner = Inner { calls_few_nodes: true, ..Inner::new(env) };
         inner.channels.bind(cluster);
         Self::start(inner, seeds)
     }

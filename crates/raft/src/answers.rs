@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 use crate::entry;
 use crate::group::Group;
 use crate::liveness::failover::LeaderLoss;
-use crate::liveness::pace::Beat;
+use crate::liveness::pace::{Beat, Look};
 use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::read::confirm::Claim;
@@ -167,8 +167,8 @@ impl<M: Machine> Replica for Group<M> {
         Group::restart_with(self, timing).boxed()
     }
 
-    fn pace(&self, now: Instant, is_beat: bool) -> Option<Beat> {
-        self.keep_pace(now, is_beat)
+    fn pace(&self, now: Instant, look: Look) -> Option<Beat> {
+        self.keep_pace(now, look)
     }
 
     fn freshness(&self) -> &Mutex<Freshness> {

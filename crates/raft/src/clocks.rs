@@ -14,6 +14,7 @@ use crate::peers::number_in;
 /// Metadata keys for the times of the node that answers.
 const WALL_KEY: &str = "meridian-wall-time";
 const STEADY_KEY: &str = "meridian-steady-time";
+const MAJORITY_KEY: &str = "meridian-majority-time";
 /// Age from the start of its call at which a reading is not used. This also rules out an answer that has waited while
 /// this process was paused.
 const READING_AGE_MAX: Duration = Duration::from_secs(10);
@@ -26,12 +27,14 @@ pub struct ClockReading {
     pub wall: i64,
     /// By the time that it has set with [`crate::Groups::set_steady_time`].
     pub steady: Option<i64>,
+    /// By the clocks of a majority of all nodes, if it has read so many itself and they agree.
+    pub majority: Option<i64>,
 }
 
 /// Knowledge of the clock of another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerClock {
-    /// The node has not answered recently.
+    /// The node has not answered recently, or is not asked.
     Unknown,
     /// The node runs a release that does not report its clock.
     NotReported,
@@ -44,6 +47,7 @@ pub enum PeerClock {
 pub(crate) struct Clocks {
     readings: Mutex<BTreeMap<NodeId, (PeerClock, Duration)>>,
     own_steady: Mutex<Option<i64>>,
+    majority: Mutex<Option<i64>>,
 }
 
 impl Clocks {
@@ -51,18 +55,25 @@ impl Clocks {
         *self.own_steady.lock() = Some(boot_nanos);
     }
 
+    pub(crate) fn set_majority(&self, boot_nanos: Option<i64>) {
+        *self.majority.lock() = boot_nanos;
+    }
+
     /// Writes the times of this node into an answer.
     pub(crate) fn tell(&self, clock: &dyn Clock, answer: &mut MetadataMap) {
         answer.insert(WALL_KEY, clock.wall().nanos().into());
-        if let Some(boot_nanos) = *self.own_steady.lock() {
-            answer.insert(STEADY_KEY, boot_nanos.saturating_add(clock.since_boot_nanos()).into());
+        for (key, time) in [(STEADY_KEY, &self.own_steady), (MAJORITY_KEY, &self.majority)] {
+            if let Some(boot_nanos) = *time.lock() {
+                answer.insert(key, boot_nanos.saturating_add(clock.since_boot_nanos()).into());
+            }
         }
     }
 
     /// Reads the times of a node from its answer to a call that began at `asked_at` since boot.
     pub(crate) fn learn(&self, clock: &dyn Clock, of: NodeId, asked_at: Duration, answer: &MetadataMap) {
         let boot = |key| number_in::<i64>(answer, key).map(|time| time.saturating_sub(clock.since_boot_nanos()));
-        let read = |wall| PeerClock::Read(ClockReading { wall, steady: boot(STEADY_KEY) });
+        let read =
+            |wall| PeerClock::Read(ClockReading { wall, steady: boot(STEADY_KEY), majority: boot(MAJORITY_KEY) });
         self.readings.lock().insert(of, (boot(WALL_KEY).map_or(PeerClock::NotReported, read), asked_at));
     }
 

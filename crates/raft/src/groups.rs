@@ -1,9 +1,11 @@
 //! All Raft groups of one node. They share one log, one set of connections and one Peer service, and each has a typed
 //! handle.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::future::join_all;
 use meridian_env::{Env, Halt};
 use meridian_types::{GroupId, Incarnation, NodeId, ReplicaId};
 use tokio::sync::{mpsc, watch};
@@ -14,6 +16,7 @@ use crate::disks::{DiskLevel, DiskRoom};
 use crate::generations::Generations;
 use crate::group::{Group, Parts};
 use crate::liveness::failover;
+use crate::liveness::neighbours;
 use crate::liveness::pace;
 use crate::liveness::timeouts;
 use crate::liveness::timing::Timing;
@@ -212,14 +215,24 @@ impl Groups {
         self.log.group(group, incarnation).state().purged.is_none()
     }
 
-    /// Returns the other nodes whose addresses are known. The flag is true if the node has answered recently.
+    /// Names the nodes with which this one shares shards, or soon will. From now on only its *neighbours* are probed:
+    /// these, the voters of its groups, and on a voter of the catalogue all nodes. With `None`, all nodes are
+    /// neighbours. Returns once new ones are measured, so that replicas start with timeouts for their distance.
+    pub async fn expect_peers(&self, nodes: Option<BTreeSet<NodeId>>) {
+        *self.peers.expected_peers.lock() = nodes;
+        let neighbours = neighbours::of(&self.peers, &self.replicas.read());
+        let new = self.peers.set_neighbours(neighbours.as_ref());
+        join_all(new.into_iter().map(|node| self.peers.measure_one(node))).await;
+    }
+
+    /// Returns the neighbours. The flag is true if the node has answered recently.
     pub fn reachable(&self) -> Vec<(NodeId, bool)> {
         self.peers.reachable()
     }
 
     /// Returns what is known of the clock of each other node.
     pub fn clocks(&self) -> Vec<PeerClock> {
-        self.reachable().into_iter().map(|(node, _)| self.peers.clocks.of(&*self.env.clock, node)).collect()
+        self.peers.others().into_iter().map(|node| self.peers.clocks.of(&*self.env.clock, node)).collect()
     }
 
     /// Sets the steady time that this node reports to the others, as in [`crate::ClockReading`].
@@ -227,12 +240,17 @@ impl Groups {
         self.peers.clocks.set_steady(boot_nanos);
     }
 
+    /// Sets the time of the majority that this node reports, as in [`crate::ClockReading`].
+    pub fn set_majority_time(&self, boot_nanos: Option<i64>) {
+        self.peers.clocks.set_majority(boot_nanos);
+    }
+
     /// Returns the generations of this node's directory and of the others'.
     pub fn generations(&self) -> &Generations {
         &self.peers.generations
     }
 
-    /// Probes all other nodes now instead of within the next second, so that they learn this node's generation.
+    /// Probes all neighbours now instead of within the next second, so that they learn this node's generation.
     pub async fn probe(&self) {
         self.peers.measure().await;
     }

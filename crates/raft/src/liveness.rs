@@ -7,6 +7,7 @@ mod reachability;
 
 pub(crate) mod failover;
 pub(crate) mod heartbeats;
+pub(crate) mod neighbours; // the nodes that are probed
 pub(crate) mod nodes; // signs of life between nodes
 pub(crate) mod pace;
 pub(crate) mod succession;

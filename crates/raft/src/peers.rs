@@ -27,7 +27,7 @@ use crate::read::confirm::ConfirmTimes;
 /// A node with a longer round trip than this counts as absent.
 const DISTANCE_MAX: Duration = Duration::from_secs(2);
 
-/// Time that a node has for its first answer after its address became known.
+/// Time that a node has for its first answer after it became a neighbour.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Purpose of a connection. Each purpose has its own, so that heartbeats never wait behind data, nor data behind
@@ -42,6 +42,14 @@ pub(crate) enum Purpose {
 
 /// An open channel, with its address.
 type OpenChannel = (Arc<str>, NodeChannel);
+
+/// Another node, or this one.
+#[derive(Debug)]
+struct KnownNode {
+    address: Arc<str>,
+    /// Time since which it is probed. `None` if it is no neighbour.
+    probed_since: Option<Instant>,
+}
 
 /// Identity of this node, with the addresses of its peers and the connections to them.
 #[derive(Debug)]
@@ -61,8 +69,9 @@ pub(crate) struct Peers {
     pub(crate) generations: Generations,
     /// Wakes `read::indexes` when a replica needs one before the next round.
     pub(crate) urgent_read_indexes: watch::Sender<()>,
-    /// Address of each node, and the time at which it became known.
-    addresses: Mutex<BTreeMap<NodeId, (Arc<str>, Instant)>>,
+    /// As [`crate::Groups::expect_peers`] was told.
+    pub(crate) expected_peers: Mutex<Option<BTreeSet<NodeId>>>,
+    nodes: Mutex<BTreeMap<NodeId, KnownNode>>,
     channels: Mutex<BTreeMap<(NodeId, Purpose), OpenChannel>>,
     /// Nodes that were removed from the cluster. They are neither called nor answered.
     removed: Mutex<BTreeSet<NodeId>>,
@@ -95,7 +104,8 @@ impl Peers {
             clocks: Clocks::default(),
             generations: Generations::default(),
             urgent_read_indexes: watch::Sender::new(()),
-            addresses: Mutex::default(),
+            expected_peers: Mutex::default(),
+            nodes: Mutex::default(),
             channels: Mutex::default(),
             removed: Mutex::default(),
             is_removed: watch::Sender::new(false),
@@ -108,9 +118,31 @@ impl Peers {
         if self.has_forgotten(node) {
             return;
         }
-        let mut addresses = self.addresses.lock();
-        let since = addresses.get(&node).map_or_else(|| self.env.clock.now(), |(_, since)| *since);
-        addresses.insert(node, (address.into(), since));
+        let mut nodes = self.nodes.lock();
+        let probed_since = nodes.get(&node).map_or_else(|| Some(self.env.clock.now()), |known| known.probed_since);
+        nodes.insert(node, KnownNode { address: address.into(), probed_since });
+    }
+
+    /// Sets the nodes that are probed; `None` stands for all. Closes the connections to the others, once their calls
+    /// have ended. Returns the nodes that were not probed before.
+    pub(crate) fn set_neighbours(&self, neighbours: Option<&BTreeSet<NodeId>>) -> Vec<NodeId> {
+        let is_neighbour = |node: &NodeId| neighbours.is_none_or(|neighbours| neighbours.contains(node));
+        let mut new = Vec::new();
+        for (node, known) in self.nodes.lock().iter_mut() {
+            if !is_neighbour(node) {
+                known.probed_since = None;
+            } else if known.probed_since.is_none() {
+                known.probed_since = Some(self.env.clock.now());
+                new.push(*node);
+            }
+        }
+        self.channels.lock().retain(|(node, _), _| is_neighbour(node));
+        new
+    }
+
+    /// Returns the other nodes whose addresses are known.
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        self.nodes.lock().keys().copied().filter(|node| *node != self.node).collect()
     }
 
     /// Has `failover` check if the process of a node has ended.
@@ -124,7 +156,7 @@ impl Peers {
     /// Ends all contact with a node that was removed from the cluster.
     pub(crate) fn forget(&self, node: NodeId) {
         self.removed.lock().insert(node);
-        self.addresses.lock().remove(&node);
+        self.nodes.lock().remove(&node);
         self.channels.lock().retain(|(known, _), _| *known != node);
     }
 
@@ -174,22 +206,21 @@ impl Peers {
         self.timeout.max(3 * self.distances.to(node).unwrap_or_default())
     }
 
-    /// Returns the other nodes whose addresses are known. The flag is true if the node has answered recently, or has
-    /// not had enough time to answer yet.
+    /// Returns the neighbours. The flag is true if the node has answered recently, or has not had enough time to answer
+    /// yet.
     pub(crate) fn reachable(&self) -> Vec<(NodeId, bool)> {
-        let (now, addresses) = (self.env.clock.now(), self.addresses.lock());
-        let others = addresses.iter().filter(|(node, _)| **node != self.node);
+        let (now, nodes) = (self.env.clock.now(), self.nodes.lock());
+        let others = nodes.iter().filter(|(node, _)| **node != self.node);
         let answers = |node, since| self.distances.is_heard(node, now) || now < since + FIRST_ANSWER_MAX;
-        others.map(|(node, (_, since))| (*node, answers(*node, *since))).collect()
+        others.filter_map(|(node, known)| Some((*node, answers(*node, known.probed_since?)))).collect()
     }
 
-    /// Measures the round-trip time to every other node, with empty calls.
+    /// Measures the round-trip time to every neighbour, with empty calls.
     pub(crate) async fn measure(&self) {
-        let others: Vec<NodeId> = self.addresses.lock().keys().copied().filter(|node| *node != self.node).collect();
-        join_all(others.into_iter().map(|node| self.measure_one(node))).await;
+        join_all(self.reachable().into_iter().map(|(node, _)| self.measure_one(node))).await;
     }
 
-    async fn measure_one(&self, node: NodeId) {
+    pub(crate) async fn measure_one(&self, node: NodeId) {
         let clock = &*self.env.clock;
         loop {
             let began = clock.now();
@@ -208,7 +239,7 @@ impl Peers {
 
     /// Returns the address of a node, if it is known.
     pub(crate) fn address(&self, node: NodeId) -> Option<Arc<str>> {
-        self.addresses.lock().get(&node).map(|(address, _)| Arc::clone(address))
+        self.nodes.lock().get(&node).map(|known| Arc::clone(&known.address))
     }
 
     pub(crate) fn node(&self) -> NodeId {
@@ -285,9 +316,9 @@ impl Peers {
         let mut client = self.client(to, Purpose::Control)?;
         let mut request = tonic::Request::new(v1::HeartbeatsRequest { requests });
         self.identify(to, request.metadata_mut());
-        self.pulses.send(to, self.env.clock.now());
+        let is_dormant = self.pulses.send(to, self.env.clock.now(), request.metadata_mut());
         let replies = client.heartbeats(request).await.map_err(|status| unreachable(&status.to_string()))?;
-        self.pulses.learn(to, replies.metadata());
+        self.pulses.learn(to, is_dormant, replies.metadata());
         self.disks.learn(to, replies.metadata());
         self.memory.learn(to, replies.metadata());
         Ok(replies.into_inner())

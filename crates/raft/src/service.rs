@@ -19,7 +19,7 @@ use crate::entry::EntryError;
 use crate::liveness::failover::StreamEnd;
 use crate::liveness::heartbeats::HEARTBEATS_MAX;
 use crate::liveness::nodes::Pulses;
-use crate::liveness::pace::Beat;
+use crate::liveness::pace::{Beat, Look};
 use crate::liveness::timing::Timing;
 use crate::peers::Peers;
 use crate::read::confirm::Claim;
@@ -69,9 +69,8 @@ pub(crate) trait Replica: Send + Sync {
     /// Returns the current timeouts. `restart_with` changes them.
     fn timing(&self) -> Timing;
     fn restart_with(&self, timing: Timing) -> futures::future::BoxFuture<'_, ()>;
-    /// Turns the replica's own timers on or off. Returns what is to be sent. Quiet leaders send nothing unless
-    /// `is_beat`.
-    fn pace(&self, now: Instant, is_beat: bool) -> Option<Beat>;
+    /// Turns the replica's own timers on or off. Returns what is to be sent.
+    fn pace(&self, now: Instant, look: Look) -> Option<Beat>;
     fn freshness(&self) -> &Mutex<Freshness>;
     /// Returns the leader's node, and the ids for a call to the leader.
     fn link_to_leader(&self) -> Option<(NodeId, v1::GroupRef)>;
@@ -241,7 +240,7 @@ impl Peer for Service {
         request: Request<v1::HeartbeatsRequest>,
     ) -> Result<Response<Self::HeartbeatsStream>, Status> {
         let from = self.check(&request)?;
-        self.peers.pulses().hear(from, self.peers.clock().now());
+        self.peers.pulses().hear(from, self.peers.clock().now(), request.metadata());
         let requests = request.into_inner().requests;
         if requests.len() > HEARTBEATS_MAX {
             let message = format!("{} heartbeats in one call, over the limit of {HEARTBEATS_MAX}", requests.len());

@@ -10,8 +10,11 @@ const OWN_CLOCK_WITHIN_NANOS: u64 = 1_000_000_000;
 /// Result of comparing the clocks of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ClockComparison {
-    /// The median of the clocks, if a majority of all nodes is close to it.
+    /// The median of the clocks, if a majority of all nodes is close to it. If this node has read too few, it is the
+    /// median that its neighbours have found.
     pub(super) agreed: Option<i64>,
+    /// True if this node has read that majority itself. Only then is the time passed on, so that none goes in circles.
+    pub(super) is_first_hand: bool,
     /// Number of nodes that have a clock to compare, including this one and those that are silent.
     pub(super) nodes: usize,
     /// True if some clock is far from this node's.
@@ -33,21 +36,29 @@ fn readings(peers: &[PeerClock]) -> impl Iterator<Item = &ClockReading> + Clone 
 
 pub(super) fn compare(own: i64, peers: &[PeerClock]) -> ClockComparison {
     let readings = readings(peers);
-    let mut clocks: Vec<i64> = readings.clone().map(|reading| reading.wall).chain([own]).collect();
-    clocks.sort_unstable();
-    // Of two in the middle, the earlier one expires less.
-    let median = clocks[(clocks.len() - 1) / 2];
+    let clocks: Vec<i64> = readings.clone().map(|reading| reading.wall).chain([own]).collect();
+    let read = median(clocks.clone()).unwrap_or(own);
     // Silent nodes count, or a node that is cut off would be a majority. Nodes of 0.3 do not, or retention would stop
     // during an upgrade.
     let nodes = 1 + peers.iter().filter(|peer| **peer != PeerClock::NotReported).count();
-    let has_majority = 2 * clocks.iter().filter(|clock| is_close(**clock, median)).count() > nodes;
-    let steady = readings.filter(|reading| reading.steady.is_some_and(|steady| is_close(steady, median))).count();
+    let is_first_hand = 2 * clocks.iter().filter(|clock| is_close(**clock, read)).count() > nodes;
+    let told = || median(readings.clone().filter_map(|reading| reading.majority).collect());
+    let agreed = if is_first_hand { Some(read) } else { told() };
+    let is_agreed = |time: i64| is_close(time, agreed.unwrap_or(read));
+    let steady = readings.filter(|reading| reading.steady.is_some_and(is_agreed)).count();
     ClockComparison {
-        agreed: has_majority.then_some(if own.abs_diff(median) <= OWN_CLOCK_WITHIN_NANOS { own } else { median }),
+        agreed: agreed.map(|agreed| if own.abs_diff(agreed) <= OWN_CLOCK_WITHIN_NANOS { own } else { agreed }),
+        is_first_hand,
         nodes,
         has_dissent: clocks.iter().any(|clock| !is_close(*clock, own)),
         is_steady_elsewhere: 2 * steady > clocks.len() - 1,
     }
+}
+
+/// Of two in the middle, returns the earlier one, which expires less.
+fn median(mut clocks: Vec<i64>) -> Option<i64> {
+    clocks.sort_unstable();
+    clocks.get(clocks.len().checked_sub(1)? / 2).copied()
 }
 
 /// Returns a clock that is credible without a majority, because a steady time vouches for it: that of its own node, or
@@ -70,7 +81,7 @@ mod tests {
     const YEAR: i64 = 365 * 86_400 * SECOND;
 
     fn read(wall: i64) -> PeerClock {
-        PeerClock::Read(ClockReading { wall, steady: Some(0) })
+        PeerClock::Read(ClockReading { wall, steady: Some(0), majority: None })
     }
 
     #[test]
@@ -94,7 +105,7 @@ mod tests {
 
     #[test]
     fn without_a_majority_a_steady_time_vouches_for_a_clock() {
-        let started = |wall| PeerClock::Read(ClockReading { wall, steady: None });
+        let started = |wall| PeerClock::Read(ClockReading { wall, steady: None, majority: None });
         assert_eq!(corroborated(YEAR, -YEAR, &[read(7), PeerClock::Unknown]), Some(7));
         assert_eq!(corroborated(YEAR, 0, &[started(7), PeerClock::Unknown]), Some(7));
         assert_eq!(corroborated(5, 0, &[read(YEAR), PeerClock::Unknown]), Some(5));
@@ -103,6 +114,21 @@ mod tests {
     }
 
     proptest! {
+        /// The wrong clocks are those of this node and of its neighbours, including the one that tells the time.
+        #[test]
+        fn a_minority_of_wrong_clocks_misleads_no_node_that_reads_only_them(
+            nodes in 9..200_usize, neighbours in 1..4_usize, wrong in YEAR..9 * YEAR,
+        ) {
+            let clock = |node| if 2 * (node + 1) < nodes { wrong } else { 0 };
+            let voter = compare(clock(0), &Vec::from_iter((1..nodes).map(|node| read(clock(node)))));
+            let mut peers = vec![PeerClock::Unknown; nodes - 1];
+            peers[..neighbours].fill(read(wrong));
+            prop_assert_eq!(compare(wrong, &peers).agreed, None);
+            peers[0] = PeerClock::Read(ClockReading { wall: wrong, steady: None, majority: voter.agreed });
+            let comparison = compare(wrong, &peers);
+            prop_assert_eq!((comparison.agreed, comparison.is_first_hand), (Some(0), false));
+        }
+
         #[test]
         fn one_wrong_clock_never_moves_the_time(
             mut clocks in proptest::collection::vec(-SECOND..SECOND, 2..7), wrong: i64, place: proptest::sample::Index,

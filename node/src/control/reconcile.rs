@@ -13,9 +13,9 @@ use meridian_shard::{Shard, ShardCommand};
 use meridian_types::{DatabaseId, NodeId, ShardId};
 
 use super::Control;
-use crate::control::lifecycle;
 use crate::control::members::MemberKeeper;
 use crate::control::voters::VoterKeeper;
+use crate::control::{lifecycle, peers};
 use crate::identity::DataDir;
 use crate::join::address::node_records;
 use crate::join::formation;
@@ -39,6 +39,7 @@ pub(crate) async fn run(control: Control, data_dir: DataDir) -> Halt {
         control,
         data_dir,
         known_nodes,
+        peers_of_version: None,
         stored,
         members: MemberKeeper::default(),
         voters: VoterKeeper::default(),
@@ -57,6 +58,8 @@ struct Reconciler {
     data_dir: DataDir,
     /// Nodes in the version of the catalogue whose addresses were last applied.
     known_nodes: BTreeMap<NodeId, NodeSpec>,
+    /// Version of the catalogue by which Raft was last told its peers.
+    peers_of_version: Option<u64>,
     /// Shards of which the directory had files when the node started.
     stored: BTreeSet<ShardId>,
     members: MemberKeeper,
@@ -66,6 +69,7 @@ struct Reconciler {
 impl Reconciler {
     async fn pass(&mut self) -> Result<(), Halt> {
         self.follow_addresses().await;
+        self.follow_peers().boxed().await;
         self.finish_founding().await;
         if let Some(identity) = self.data_dir.identity() {
             while self.control.meta.is_leader() && formation::advance(&self.control.meta, &identity).boxed().await {
@@ -112,6 +116,13 @@ impl Reconciler {
         // The next start can also read the nodes from the catalogue, unless that is damaged.
         if let Err(error) = self.data_dir.save_nodes(node_records(&catalogue)).await {
             tracing::warn!(%error, "the list of nodes is not kept");
+        }
+    }
+
+    async fn follow_peers(&mut self) {
+        let (catalogue, process) = (self.control.meta.catalogue(), &self.control.process);
+        if self.peers_of_version.replace(catalogue.version()) != Some(catalogue.version()) {
+            process.raft.expect_peers(peers::expected(&catalogue, process.id)).await;
         }
     }
 

@@ -31,6 +31,8 @@ pub struct Updates {
     cluster: String,
     knows_placements: bool,
     begun: bool,
+    /// The last version that was sent in full.
+    complete: Option<u64>,
     /// True if parts of the current version are still to be sent.
     more: bool,
     nodes: v1::NodeList,
@@ -55,6 +57,17 @@ impl Updates {
     /// Returns the next update. It has version 0 while something is left over, so that a watcher does not take a part
     /// of the catalogue for the whole.
     pub fn next(&mut self, catalogue: &Catalogue) -> v1::CatalogueUpdate {
+        let (version, cluster_version) = (catalogue.version(), catalogue.cluster_version().number());
+        if self.complete == Some(version) {
+            // Comparing the sections takes time for each shard, and each watcher is told once a second.
+            return v1::CatalogueUpdate { version, cluster: self.cluster.clone(), cluster_version, ..<_>::default() };
+        }
+        let update = self.changes(catalogue);
+        self.complete = (!self.more).then_some(version);
+        update
+    }
+
+    fn changes(&mut self, catalogue: &Catalogue) -> v1::CatalogueUpdate {
         let queries = Vec::from_iter(catalogue.continuous_queries().keys().copied());
         let rewritten = if queries.is_empty() { 0 } else { catalogue.texts_changed() };
         if changed(&mut self.continuous_queries, (queries, rewritten)).is_some() {

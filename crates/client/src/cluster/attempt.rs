@@ -86,6 +86,9 @@ impl Cluster {
                 Err(elapsed) if step < end => elapsed,
                 ended => return ended,
             };
+            if is_reachable {
+                self.inner.awaited.lock().insert(node);
+            }
             let is_busy = self.is_at_work(node) || is_reachable && self.inner.liveness(node) != Liveness::Down;
             // The silence counts from the last answer. Counted from here, a failover would wait for it twice.
             since = match self.last_service(node) {

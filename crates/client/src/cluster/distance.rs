@@ -1,5 +1,5 @@
-//! Measures the round trip to each node, so that a distant one is not taken for dead, and notices nodes that answer
-//! again or have full disks. The calls also keep the connections open.
+//! Measures the round trip to nodes, so that a distant one is not taken for dead, and notices nodes that answer again
+//! or have full disks. In a large cluster it asks only a few nodes at a time, and those that it has a reason to doubt.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,9 +12,12 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 
 use crate::cluster::Inner;
+use crate::cluster::map::Map;
 
 /// Interval between two measurements.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Nodes that are asked at a time without a reason.
+const IN_TURN_NODES: usize = 8;
 /// Longest round trip. A node that takes longer counts as unreachable.
 const DISTANCE_MAX: Duration = Duration::from_secs(2);
 
@@ -28,11 +31,11 @@ pub(crate) enum ProbeResult {
 
 /// Measures until the last handle to the cluster is dropped.
 pub(crate) async fn follow(inner: Weak<Inner>) {
-    loop {
+    for turn in 0.. {
         let Some(held) = inner.upgrade() else { return };
         let (clock, mut maps) = (Arc::clone(&held.env.clock), held.map.subscribe());
         let map = Arc::clone(&maps.borrow_and_update());
-        join_all(map.nodes.iter().map(|(id, node)| measure(&held, *id, &node.data_address))).await;
+        join_all(due(&held, &map, turn).iter().map(|id| measure(&held, *id, &map.nodes[id].data_address))).await;
         drop(held);
         if map.nodes.is_empty() {
             drop(deadline(&*clock, clock.now() + LOOK_EVERY, maps.changed()).await);
@@ -40,6 +43,29 @@ pub(crate) async fn follow(inner: Weak<Inner>) {
             clock.sleep(LOOK_EVERY).await;
         }
     }
+}
+
+/// Returns the nodes to ask now.
+fn due(inner: &Inner, map: &Map, turn: usize) -> Vec<NodeId> {
+    let mut wanted = std::mem::take(&mut *inner.awaited.lock());
+    wanted.extend(inner.silent.lock().keys());
+    if !inner.calls_few_nodes || map.nodes.len() <= IN_TURN_NODES {
+        wanted.extend(in_turn(map, turn));
+    }
+    let is_due = |node: &NodeId| {
+        let last = inner.probes.lock().get(node).copied();
+        match last {
+            Some(result) => result != ProbeResult::Up,
+            None => !inner.calls_few_nodes || inner.heard.lock().contains_key(node),
+        }
+    };
+    map.nodes.keys().copied().filter(|node| wanted.contains(node) || is_due(node)).collect()
+}
+
+/// Returns the nodes whose turn it is. In a small cluster, these are all.
+pub(super) fn in_turn(map: &Map, turn: usize) -> impl Iterator<Item = NodeId> {
+    let turns = map.nodes.len().div_ceil(IN_TURN_NODES).max(1);
+    map.nodes.keys().copied().skip(turn % turns).step_by(turns)
 }
 
 async fn measure(inner: &Inner, node: NodeId, address: &Arc<str>) {

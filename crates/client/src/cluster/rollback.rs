@@ -16,10 +16,14 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::Cluster;
+use crate::cluster::distance::in_turn;
 
 /// Shortest and longest time between two polls of the generations. A change of the catalogue is followed by one soon.
 const POLL_PAUSE_MIN: Duration = Duration::from_secs(1);
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Polls of all nodes that follow a change. Each has begun a new generation by the last of them, so a copy that lacks
+/// the change is noticed on any node. Later polls ask a few nodes in turn.
+const POLLS_OF_ALL: usize = 3;
 /// Longest wait for the answers to a poll.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -54,10 +58,16 @@ impl Cluster {
     async fn poll_generations(&self) -> Infallible {
         let (clock, channels) = (&*self.inner.env.clock, &self.inner.channels);
         let mut maps = self.inner.map.subscribe();
+        let mut since_change = 0;
         loop {
-            let _changed_or_due = deadline(clock, clock.now() + POLL_PAUSE_MAX, maps.changed()).await;
+            let has_changed = deadline(clock, clock.now() + POLL_PAUSE_MAX, maps.changed()).await.is_ok();
+            since_change = if has_changed { 0 } else { since_change + 1 };
             let map = self.map();
-            let nodes = map.nodes.values().map(|node| channels.admin(&node.data_address));
+            let nodes: Vec<NodeId> = match since_change {
+                ..POLLS_OF_ALL => map.nodes.keys().copied().collect(),
+                turn => in_turn(&map, turn).collect(),
+            };
+            let nodes = nodes.iter().map(|id| channels.admin(&map.nodes[id].data_address));
             let checks = join_all(nodes.map(|node| channels.rollbacks.check(node, &map.cluster)));
             // A node that does not answer is checked when its next connection opens.
             drop(deadline(clock, clock.now() + ANSWER_WAIT_MAX, checks).await);

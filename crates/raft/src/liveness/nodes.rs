@@ -1,5 +1,8 @@
 //! Signs of life between nodes. A node that sends a call of heartbeats to another one vouches for all quiet leaders on
 //! it, even if the call has no heartbeat of theirs. So these need few heartbeats of their own.
+//!
+//! If all leaders with a voter on the other node are *dormant*, the call says so. Once that is answered, no further
+//! signs of life are sent, and the followers there wait for the few heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +15,8 @@ use tonic::metadata::MetadataMap;
 /// Key by which an answer says that its node takes such calls for signs of life. Programs that do not know them need
 /// every heartbeat.
 const KEY: &str = "meridian-pulses";
+/// Key by which a call says that its leaders are dormant, and by which its answer says that this was understood.
+const DORMANT_KEY: &str = "meridian-dormant";
 
 /// Signs of life that this node gets and gives.
 #[derive(Debug, Default)]
@@ -19,48 +24,109 @@ pub(crate) struct Pulses(Mutex<BTreeMap<NodeId, Pulse>>);
 
 #[derive(Debug, Default)]
 struct Pulse {
-    /// Time of the last call from the node.
-    heard: Option<Instant>,
+    heard: Option<HeardCall>,
     /// Time of the last call to the node.
     sent: Option<Instant>,
     /// True if the node takes calls for signs of life.
     takes: bool,
+    /// Time until which some leader here with a voter on the node is not dormant.
+    awake_until: Option<Instant>,
+    /// True if the node has answered a call that said that all are dormant, and they still are.
+    knows_dormant: bool,
+}
+
+/// The last call from a node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HeardCall {
+    pub(crate) at: Instant,
+    pub(crate) is_dormant: bool,
 }
 
 impl Pulses {
     /// Records a call from a node.
-    pub(crate) fn hear(&self, from: NodeId, now: Instant) {
-        self.0.lock().entry(from).or_default().heard = Some(now);
+    pub(crate) fn hear(&self, from: NodeId, now: Instant, call: &MetadataMap) {
+        let heard = HeardCall { at: now, is_dormant: call.contains_key(DORMANT_KEY) };
+        self.0.lock().entry(from).or_default().heard = Some(heard);
     }
 
-    /// Returns the time of the last call from a node.
-    pub(crate) fn heard(&self, from: NodeId) -> Option<Instant> {
+    pub(crate) fn heard(&self, from: NodeId) -> Option<HeardCall> {
         self.0.lock().get(&from)?.heard
     }
 
-    /// Records a call to a node.
-    pub(crate) fn send(&self, to: NodeId, now: Instant) {
-        self.0.lock().entry(to).or_default().sent = Some(now);
+    /// Records that a leader with voters on these nodes is not dormant.
+    pub(crate) fn keep_awake(&self, nodes: impl Iterator<Item = NodeId>, until: Instant) {
+        let mut pulses = self.0.lock();
+        for node in nodes {
+            let pulse = pulses.entry(node).or_default();
+            (pulse.awake_until, pulse.knows_dormant) = (Some(until), false);
+        }
     }
 
-    /// True if the node had no call for this time.
+    /// Records a call to a node. Returns true if the call says that all leaders are dormant.
+    pub(crate) fn send(&self, to: NodeId, now: Instant, call: &mut MetadataMap) -> bool {
+        let mut pulses = self.0.lock();
+        let pulse = pulses.entry(to).or_default();
+        pulse.sent = Some(now);
+        let is_dormant = pulse.awake_until.is_none_or(|until| now >= until);
+        if is_dormant {
+            call.insert(DORMANT_KEY, 1.into());
+        }
+        is_dormant
+    }
+
+    /// True if the node waits for signs of life, and had no call for this time.
     pub(crate) fn is_due(&self, to: NodeId, after: Duration, now: Instant) -> bool {
-        self.0.lock().get(&to).and_then(|pulse| pulse.sent).is_none_or(|sent| now >= sent + after)
+        let is_due = |pulse: &Pulse| !pulse.knows_dormant && pulse.sent.is_none_or(|sent| now >= sent + after);
+        self.0.lock().get(&to).is_none_or(is_due)
     }
 
-    /// Reads in an answer whether its node takes calls for signs of life.
-    pub(crate) fn learn(&self, of: NodeId, answer: &MetadataMap) {
-        self.0.lock().entry(of).or_default().takes = answer.contains_key(KEY);
+    /// Reads what the answer to a call says of its node. `said_dormant` is the result of [`Pulses::send`].
+    pub(crate) fn learn(&self, of: NodeId, said_dormant: bool, answer: &MetadataMap) {
+        let mut pulses = self.0.lock();
+        let pulse = pulses.entry(of).or_default();
+        pulse.takes = answer.contains_key(KEY);
+        // If a leader has woken meanwhile, `keep_awake` takes this back before its next sign of life is due.
+        pulse.knows_dormant = said_dormant && answer.contains_key(DORMANT_KEY);
     }
 
-    /// Writes into an answer that this node does.
+    /// Writes into an answer that this node takes calls for signs of life, and knows of dormant leaders.
     pub(crate) fn tell(answer: &mut MetadataMap) {
         answer.insert(KEY, 1.into());
+        answer.insert(DORMANT_KEY, 1.into());
     }
 
     /// True if all of these nodes take calls for signs of life.
     pub(crate) fn are_taken_by(&self, nodes: &[NodeId]) -> bool {
         let pulses = self.0.lock();
         nodes.iter().all(|node| pulses.get(node).is_some_and(|pulse| pulse.takes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_env::Rng;
+    use meridian_env::sim::SimHost;
+
+    use super::*;
+
+    #[test]
+    fn signs_of_life_end_only_once_the_other_node_knows_why() {
+        let start = SimHost::new("n1", &Rng::from_seed(1)).env_inline().clock.now();
+        let (pulses, node, second) = (Pulses::default(), NodeId(2), Duration::from_secs(1));
+        let (mut of_this_release, mut of_earlier_release) = (MetadataMap::new(), MetadataMap::new());
+        Pulses::tell(&mut of_this_release);
+        of_earlier_release.insert(KEY, 1.into());
+        let is_due_after = |seconds, answer: Option<&MetadataMap>| {
+            let said_dormant = pulses.send(node, start + second * seconds, &mut MetadataMap::new());
+            answer.inspect(|answer| pulses.learn(node, said_dormant, answer));
+            pulses.is_due(node, second, start + second * (seconds + 1))
+        };
+        pulses.keep_awake([node].into_iter(), start + second);
+        assert!(is_due_after(0, Some(&of_this_release)), "a leader is awake");
+        assert!(is_due_after(1, None), "the call was lost");
+        assert!(is_due_after(2, Some(&of_earlier_release)));
+        assert!(!is_due_after(3, Some(&of_this_release)));
+        pulses.keep_awake([node].into_iter(), start + second * 9);
+        assert!(pulses.is_due(node, second, start + second * 4));
     }
 }

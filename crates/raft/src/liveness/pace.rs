@@ -1,9 +1,11 @@
 //! One timer for all replicas of a node. It sends the heartbeats of all quiet leaders together, and notices leaders
 //! that have fallen silent. openraft's own timers are off meanwhile, so only its heartbeats wake an idle replica.
 //!
-//! A quiet leader sends only a few heartbeats itself. In between, its node vouches for it: see `nodes`.
+//! A quiet leader sends only a few heartbeats itself. In between, its node vouches for it: see `nodes`. That ends
+//! when it is *dormant*, because nobody has written or read for a while.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::group::Group;
 use crate::liveness::failover::LeaderLoss;
+use crate::liveness::nodes::HeardCall;
 use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::peers::Peers;
@@ -25,6 +28,8 @@ use crate::types::TypeConfig;
 
 /// Time without a new entry after which a leader is quiet.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
+/// Time without a new entry or a read after which a leader is dormant.
+const DORMANT_AFTER: Duration = Duration::from_secs(15);
 /// Longest time from one heartbeat of a quiet leader to the answer to the next one, if its node vouches for it. Whoever
 /// asks which replicas answer wants to have heard of them within a second.
 const SPARSE_MS: u64 = 850;
@@ -33,6 +38,8 @@ const SPARSE_MS: u64 = 850;
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     state: Mutex<State>,
+    /// True if there was a read since the last look.
+    was_read: AtomicBool,
     /// Held while the replica takes its turns to ask for votes.
     pub(super) election_turns: tokio::sync::Mutex<()>,
 }
@@ -45,6 +52,8 @@ struct State {
     given_up_at: Option<Instant>,
     /// Last entry, and the time at which it was first seen.
     last: Option<(Option<u64>, Instant)>,
+    /// Time at which a read was last seen.
+    read_at: Option<Instant>,
     /// Time at which the next heartbeat is due, if this is a quiet leader.
     beats_at: Option<Instant>,
     /// Number of heartbeats that were left out since the last one.
@@ -60,8 +69,31 @@ struct State {
 struct LeaderContact {
     /// Time of its last message; `None` if the follower only remembers it from before a restart.
     replica: Option<Instant>,
-    /// Time of the last call of heartbeats from its node.
-    node: Option<Instant>,
+    /// The last call of heartbeats from its node.
+    node: Option<HeardCall>,
+    /// The last entry in the follower's log.
+    last: Option<u64>,
+}
+
+/// The kind of a look at all replicas. Quiet leaders send at the same looks, so that they share calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Look {
+    /// They send nothing.
+    Between,
+    /// They send a sign of life, or a heartbeat if they have left out enough.
+    Beat,
+    /// They send a heartbeat.
+    Round,
+}
+
+impl Look {
+    fn of(number: u64, near: Timing) -> Self {
+        match number % (2 * (left_out_max(near) + 1)) {
+            0 => Self::Round,
+            place if place % 2 == 0 => Self::Beat,
+            _ => Self::Between,
+        }
+    }
 }
 
 /// Next step for a replica.
@@ -94,7 +126,30 @@ fn left_out_max(timing: Timing) -> u64 {
     (sparse / (timing.heartbeat_ms * 17 / 16)).saturating_sub(1)
 }
 
+impl State {
+    /// Returns the time since which the log ends with this entry.
+    fn unchanged_since(&mut self, last: Option<u64>, now: Instant) -> Instant {
+        let since = self.last.filter(|(known, _)| *known == last).map_or(now, |(_, since)| since);
+        self.last = Some((last, since));
+        since
+    }
+}
+
 impl Pace {
+    /// Keeps a leader from becoming dormant.
+    pub(crate) fn note_read(&self) {
+        self.was_read.store(true, Ordering::Relaxed);
+    }
+
+    /// True if this leader has had neither an entry nor a read for a while.
+    fn is_dormant(&self, now: Instant) -> bool {
+        let mut state = self.state.lock();
+        if self.was_read.swap(false, Ordering::Relaxed) {
+            state.read_at = Some(now);
+        }
+        state.read_at.max(state.last.map(|(_, since)| since)).is_some_and(|at| now >= at + DORMANT_AFTER)
+    }
+
     /// Stops waiting for the leader, because its process has ended or it is silent.
     pub(crate) fn give_up_leader(&self, now: Instant) {
         self.state.lock().given_up_at = Some(now);
@@ -115,12 +170,17 @@ impl Pace {
 
     /// True if a follower hears its leader, or the leader's node.
     fn is_led(&self, now: Instant, timing: Timing, contact: LeaderContact) -> bool {
-        let Some(at) = contact.replica.filter(|at| Some(*at) > self.state.lock().given_up_at) else { return false };
-        let node_heard = contact.node.map_or(at, |pulse| pulse.max(at));
+        let mut state = self.state.lock();
+        let written_at = state.unchanged_since(contact.last, now);
+        let Some(at) = contact.replica.filter(|at| Some(*at) > state.given_up_at) else { return false };
+        let node_heard = contact.node.map_or(at, |call| call.at.max(at));
         // The node goes on, and the leader should have sent another heartbeat.
         let sparse = Duration::from_millis(timing.heartbeat_ms) * (left_out_max(timing) as u32 + 1);
         let is_left = node_heard > at + sparse * 3 / 2;
-        now < node_heard + Duration::from_millis(timing.election_ms_max) && !is_left
+        // An entry shows that the leader has woken, even before its node says so.
+        let is_dormant = contact.node.is_some_and(|call| call.is_dormant && call.at > written_at);
+        let pause = if is_dormant { sparse } else { Duration::ZERO };
+        now < node_heard + pause + Duration::from_millis(timing.election_ms_max) && !is_left
     }
 
     /// Returns what a replica needs that does not lead. There is no `contact` if it knows no leader.
@@ -148,30 +208,26 @@ impl Pace {
     }
 
     /// Returns what a leader needs whose log ends with the entry `last`. `is_vouched` is true if all of its followers
-    /// take signs of life from its node. Leaders beat only if `is_beat`, so that they do it together.
+    /// take signs of life from its node.
     fn need_of_leader(
         &self,
-        (now, is_beat): (Instant, bool),
+        now: Instant,
+        look: Look,
         timing: Timing,
         last: Option<u64>,
         is_vouched: impl FnOnce() -> bool,
     ) -> Need {
         let mut state = self.state.lock();
-        let since = match state.last {
-            Some((known, since)) if known == last => since,
-            _ => now,
-        };
-        state.last = Some((last, since));
-        if now < since + QUIET_AFTER {
+        if now < state.unchanged_since(last, now) + QUIET_AFTER {
             state.beats_at = None;
             return Need::Timers;
         }
-        if !is_beat || state.beats_at.is_some_and(|at| now < at) {
+        if look == Look::Between || state.beats_at.is_some_and(|at| now < at) {
             return Need::Nothing;
         }
         // openraft sends none that comes too early.
         state.beats_at = Some(now + interval(timing) * 2 - interval(timing) / 8);
-        if state.left_out < left_out_max(timing) && is_vouched() {
+        if look != Look::Round && state.left_out < left_out_max(timing) && is_vouched() {
             state.left_out += 1;
             return Need::Pulse;
         }
@@ -187,16 +243,14 @@ fn interval(timing: Timing) -> Duration {
 
 /// Looks after all replicas of a node for as long as it lives. `near` are the timeouts within a region.
 pub(crate) async fn keep(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>>, near: Timing) {
-    let mut is_beat = false;
-    loop {
-        is_beat = !is_beat;
+    for number in 0.. {
         let Some(clock) = peers.upgrade().map(|peers| Arc::clone(peers.clock())) else { return };
         clock.sleep(interval(near)).await;
         let (Some(peers), Some(replicas)) = (peers.upgrade(), replicas.upgrade()) else { return };
         let all: Vec<_> = replicas.read().values().cloned().collect();
         drop(replicas);
         let (mut heartbeats, mut pulses) = (Vec::new(), BTreeSet::new());
-        for beat in all.iter().filter_map(|replica| replica.pace(clock.now(), is_beat)) {
+        for beat in all.iter().filter_map(|replica| replica.pace(clock.now(), Look::of(number, near))) {
             match beat {
                 Beat::Heartbeat(heartbeat) => heartbeats.push(heartbeat),
                 Beat::Pulse(nodes) => pulses.extend(nodes),
@@ -231,7 +285,7 @@ impl<M: Machine> Group<M> {
     fn leader_contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<(NodeId, LeaderContact)> {
         let node = metrics.membership_config.membership().get_node(&metrics.current_leader?)?.node;
         let replica = metrics.last_leader_contact.and_then(|at| self.env().clock.now().checked_sub(at.elapsed()));
-        Some((node, LeaderContact { replica, node: self.peers().pulses().heard(node) }))
+        Some((node, LeaderContact { replica, node: self.peers().pulses().heard(node), last: metrics.last_log_index }))
     }
 
     /// Records that this leader hands over, and so must not stand in the way of an election.
@@ -248,19 +302,25 @@ impl<M: Machine> Group<M> {
         self.pace().is_quiet() && !is_handing_over && status.majority.is_some_and(|since| since < patience)
     }
 
-    /// Turns openraft's timers on or off. Returns what is to be sent. Quiet leaders send nothing unless `is_beat`.
-    pub(crate) fn keep_pace(&self, now: Instant, is_beat: bool) -> Option<Beat> {
+    /// Turns openraft's timers on or off. Returns what is to be sent.
+    pub(crate) fn keep_pace(&self, now: Instant, look: Look) -> Option<Beat> {
         let (run, mut followers) = (self.run(), Vec::new());
         let (need, leads, leader) = {
             let metrics = run.raft.metrics();
             let metrics = metrics.borrow_watched();
             if metrics.state == ServerState::Leader {
-                let need = self.pace().need_of_leader((now, is_beat), run.timing, metrics.last_log_index, || {
+                let need = self.pace().need_of_leader(now, look, run.timing, metrics.last_log_index, || {
                     let own = self.spec().replica.0;
                     let others = metrics.membership_config.membership().nodes().filter(|(replica, _)| **replica != own);
                     followers = others.map(|(_, member)| member.node).collect();
                     self.peers().pulses().are_taken_by(&followers)
                 });
+                if !self.pace().is_dormant(now) {
+                    // Learners elect nobody, and the catalogue has one on almost every node.
+                    let membership = metrics.membership_config.membership();
+                    let voters = membership.voter_ids().filter_map(|id| Some(membership.get_node(&id)?.node));
+                    self.peers().pulses().keep_awake(voters, now + Duration::from_millis(run.timing.election_ms_max));
+                }
                 (need, true, None)
             } else {
                 let (leader, contact) = self.leader_contact(&metrics).unzip();
@@ -312,7 +372,8 @@ mod tests {
 
     fn leads(looks: usize, is_vouched: bool) -> Vec<Need> {
         needs(looks, |pace, now, number| {
-            pace.need_of_leader((now, number % 2 == 0), Timing::default(), Some(number.min(10) as u64), || is_vouched)
+            let look = Look::of(number as u64, Timing::default());
+            pace.need_of_leader(now, look, Timing::default(), Some(number.min(10) as u64), || is_vouched)
         })
     }
 
@@ -330,13 +391,44 @@ mod tests {
         assert!(due.chunks(6).all(|six| six == expected), "{due:?}");
     }
 
+    #[test]
+    fn a_leader_is_dormant_without_entries_and_reads() {
+        let (pace, start) = (Pace::default(), SimHost::new("n1", &Rng::from_seed(1)).env_inline().clock.now());
+        let is_dormant = |times, last| {
+            let now = start + DORMANT_AFTER * times;
+            pace.need_of_leader(now, Look::Beat, Timing::default(), Some(last), || true);
+            pace.is_dormant(now)
+        };
+        assert_eq!(
+            [is_dormant(0, 1), is_dormant(1, 1), is_dormant(2, 2), is_dormant(3, 2)],
+            [false, true, false, true]
+        );
+        pace.note_read();
+        assert_eq!([is_dormant(4, 2), is_dormant(5, 2)], [false, true]);
+    }
+
+    #[test]
+    fn a_follower_waits_longer_for_a_dormant_leader_unless_an_entry_has_come_since() {
+        let looks_until_election = |has_entry: bool| {
+            let mut contact = LeaderContact { replica: None, node: None, last: None };
+            waits(&needs(30, |pace, now, number| {
+                if number <= 1 {
+                    (contact.replica, contact.node) = (Some(now), Some(HeardCall { at: now, is_dormant: true }));
+                    contact.last = has_entry.then_some(number as u64);
+                }
+                pace.need_of_follower(now, Timing::default(), Some(contact))
+            }))
+        };
+        assert_eq!([true, false].map(looks_until_election), [10, 21]);
+    }
+
     /// Returns the needs of a follower that hears its leader only at the first look, and the leader's node at `pulses`
     /// more.
     fn follows(pulses: usize) -> Vec<Need> {
-        let mut contact = LeaderContact { replica: None, node: None };
+        let mut contact = LeaderContact { replica: None, node: None, last: None };
         needs(24, |pace, now, number| {
             contact.replica.get_or_insert(now);
-            contact.node = if number <= pulses { Some(now) } else { contact.node };
+            contact.node = if number <= pulses { Some(HeardCall { at: now, is_dormant: false }) } else { contact.node };
             pace.need_of_follower(now, Timing::default(), Some(contact))
         })
     }
@@ -352,7 +444,7 @@ mod tests {
     fn a_follower_stands_for_election_once_its_leader_or_the_node_is_silent() {
         assert_eq!((waits(&follows(0)), waits(&follows(4))), (9, 13), "the lease, and one more heartbeat");
         assert_eq!(waits(&follows(23)), 19, "the node goes on without the leader");
-        let remembered = Some(LeaderContact { replica: None, node: None });
+        let remembered = Some(LeaderContact { replica: None, node: None, last: None });
         assert_eq!(waits(&needs(24, |pace, now, _| pace.need_of_follower(now, Timing::default(), remembered))), 7);
     }
 
@@ -361,7 +453,7 @@ mod tests {
         let stall = Duration::from_secs(5);
         let all = needs(8, |pace, now, number| {
             let heard = if number < 2 { now } else { now + stall };
-            let contact = LeaderContact { replica: Some(heard), node: None };
+            let contact = LeaderContact { replica: Some(heard), node: None, last: None };
             pace.need_of_follower(now + stall, Timing::default(), Some(contact))
         });
         assert_eq!(all, [Need::Nothing; 8]);

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use meridian_types::{GroupId, NodeId};
 use parking_lot::RwLock;
 
+use crate::liveness::neighbours;
 use crate::liveness::reachability::{Reachability, ReachabilityChange};
 use crate::liveness::timing::Timing;
 use crate::peers::Peers;
@@ -28,6 +29,7 @@ pub(crate) async fn adjust(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>
     let mut reachability = Reachability::default();
     loop {
         let (Some(peers), Some(replicas)) = (peers.upgrade(), replicas.upgrade()) else { return };
+        peers.set_neighbours(neighbours::of(&peers, &replicas.read()).as_ref());
         peers.measure().await;
         log_changes(&mut reachability, &peers);
         let all = replicas.read().clone();

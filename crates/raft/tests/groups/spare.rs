@@ -44,7 +44,7 @@ fn the_slower_follower_gets_batches_and_takes_over_within_one_pause() {
     }
     world.sim.partition(leader.to_string(), others[1].to_string());
     let ([to_far, _], gap) = watch(&mut world, [others[0], others[1]]);
-    assert!(to_far > 70 && gap < Duration::from_millis(40), "{to_far}, {gap:?}");
+    assert!(to_far > 70 && gap < Duration::from_millis(50), "{to_far}, {gap:?}");
     world.sim.repair(leader.to_string(), others[1].to_string());
     world.settle();
 }

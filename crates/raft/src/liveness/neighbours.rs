@@ -1,0 +1,22 @@
+//! Chooses the nodes that this one probes: its *neighbours*. They are those with which it shares a shard, and the
+//! voters of the catalogue. These voters have all nodes as neighbours, so they know who is silent, and the time of the
+//! majority. A node therefore probes about as many others in a large cluster as in a small one.
+
+use std::collections::BTreeSet;
+
+use meridian_types::{GroupId, NodeId};
+
+use crate::peers::Peers;
+use crate::service::ReplicaMap;
+
+/// Returns the neighbours of this node, or `None` if all nodes are.
+pub(crate) fn of(peers: &Peers, replicas: &ReplicaMap) -> Option<BTreeSet<NodeId>> {
+    let mut nodes = peers.expected_peers.lock().clone()?;
+    let voters = replicas.get(&GroupId::META)?.voters();
+    if voters.is_empty() || voters.contains(&peers.node()) {
+        return None;
+    }
+    // The groups know their voters even if this node's catalogue is behind.
+    nodes.extend(replicas.values().flat_map(|replica| replica.voters()));
+    Some(nodes)
+}
