@@ -72,8 +72,8 @@ pub(crate) async fn run(replicas: Replicas, mut stored: GenerationRecord) {
     }
 }
 
-/// True once a majority of the neighbours has compared generations. An old copy that was started again and again on its own
-/// would otherwise overtake the generation that the others know.
+/// True once a majority of the neighbours has compared generations. An old copy that was started again and again on
+/// its own would otherwise overtake the generation that the others know.
 fn may_advance(meta: &MetaReplica) -> bool {
     let others = meta.process.raft.reachable();
     let compared = others.iter().filter(|(other, _)| meta.process.raft.generations().is_compared_with(*other)).count();

@@ -236,7 +236,8 @@ impl<'e> Platform<'e> {
     /// Runs an admin's command in the cluster's folder, and returns its output.
     async fn ask(&self, line: &str) -> ClusterResult<String> {
         let mut command = self.cluster.command();
-        command.args(line.split_whitespace()).current_dir(self.cluster.dir());
+        // New shards keep a small machine busy for a long time.
+        command.args(line.split_whitespace()).arg("--timeout=2m").current_dir(self.cluster.dir());
         output(self.env, command).await
     }
 

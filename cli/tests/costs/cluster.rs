@@ -143,7 +143,8 @@ fn node_config(name: &str) -> meridian_node::Config {
         cold: <_>::default(),
         timing: <_>::default(),
         // The cache is full before memory is measured, as in a cluster that has run for a while.
-        log: LogSettings { cache_bytes: 256 << 10, ..<_>::default() },
+        // The simulated disk is in memory, so a segment that grows would count as live bytes.
+        log: LogSettings { cache_bytes: 256 << 10, first_segment_bytes: u64::MAX, ..<_>::default() },
         newest: meridian_types::ClusterVersion::NEWEST,
     }
 }

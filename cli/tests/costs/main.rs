@@ -28,7 +28,7 @@ const USED_SHARE_MIN: f64 = 0.85;
 const IDLE_SECOND: Budget = Budget {
     work: "a second of an idle cluster",
     rows: None,
-    limits: &[(Entries, 0.0), (Syncs, 1.0), (SocketWrites, 190.0), (Polls, 1_320.0), (Allocations, 8_600.0)],
+    limits: &[(Entries, 0.0), (Syncs, 1.0), (SocketWrites, 160.0), (Polls, 1_240.0), (Allocations, 8_600.0)],
 };
 const SMALL_WRITES: Budget = Budget {
     work: "a round of small writes",

@@ -6,9 +6,10 @@ use meridian_meta::{Catalogue, Shard};
 use meridian_types::{ClusterVersion, NodeId};
 
 /// Returns the nodes that have a replica of a shard of `own`, or are about to. Returns `None` if all nodes must be
-/// probed: before 0.5, the voters of the catalogue may not pass on the time of the majority.
+/// probed: before 0.5, the voters of the catalogue may not pass on the time of the majority. The empty catalogue of
+/// a node that has just joined has the oldest version, which says nothing.
 pub(super) fn expected(catalogue: &Catalogue, own: NodeId) -> Option<BTreeSet<NodeId>> {
-    if catalogue.cluster_version() < ClusterVersion::V0_5 {
+    if catalogue.is_formed() && catalogue.cluster_version() < ClusterVersion::V0_5 {
         return None;
     }
     let recovered = catalogue.recoveries().values().flat_map(|recovery| &recovery.next);

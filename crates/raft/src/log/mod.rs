@@ -125,7 +125,7 @@ impl Log {
             tasks: env.tasks.clone(),
             dir: dir.to_owned(),
             bytes: segment_bytes,
-            first_bytes: settings.first_segment_bytes.max(2 * SECTOR),
+            first_bytes: settings.first_segment_bytes.clamp(2 * SECTOR, segment_bytes),
             shared: Arc::clone(&shared),
         };
         let cleaner = Cleaner::new(&preallocator);
