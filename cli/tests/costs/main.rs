@@ -60,7 +60,7 @@ const SQL_QUERY: Budget = Budget {
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
     rows: Some(1),
-    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 21.0), (LiveBytes, 585.0)],
+    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 20.7), (LiveBytes, 585.0)],
 };
 
 /// A kind of cost. Each is the sum over three nodes, a router and its SQL worker.

@@ -74,6 +74,8 @@ impl Operator<'_> {
         let acknowledged = load.acknowledged.borrow().clone();
         let backup = ["backup", "create", archive];
         let (border, _) = tokio::try_join!(self.resize(1), self.run(&backup))?;
+        // On a busy machine the first one may still be starting, and the writer would find no router at all.
+        self.cluster.wait_for_router(self.env, 0).await?;
         self.cluster.kill_router(1);
         load.pass(self.env, border).await;
         load.stops.set(true);
