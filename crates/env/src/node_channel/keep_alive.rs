@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use crate::{ChannelSettings, Clock, Instant, deadline};
 
-/// Time after its last message at which a connection is idle, although a call is open. Many streams stay open for ever.
+/// Time after its last message at which a connection is idle, although a call is open. Many streams stay open forever.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// Silence after which an idle connection is pinged. Nodes ping their callers sooner, which then need not.
 const IDLE_INTERVAL: Duration = Duration::from_secs(6);

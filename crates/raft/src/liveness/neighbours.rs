@@ -1,6 +1,6 @@
 //! Chooses the nodes that this one probes: its *neighbours*. They are those with which it shares a shard, and the
 //! voters of the catalogue. These voters have all nodes as neighbours, so they know who is silent, and the time of the
-//! majority. A node therefore probes about as many others in a large cluster as in a small one.
+//! majority. The probes of any other node depend on its shards, and not on the size of the cluster.
 
 use std::collections::BTreeSet;
 
