@@ -75,7 +75,7 @@ pub(crate) async fn expire(backups: Backups) {
     let mut seen = BTreeMap::new();
     let mut pauses = BTreeMap::new();
     loop {
-        backups.env.clock.sleep(EXPIRE_EVERY).await;
+        backups.meta.process.ticker.tick(EXPIRE_EVERY).await;
         holds::release_expired(&backups);
         pins::release_expired(&backups).await;
         abort_silent_restores(&backups.meta, &mut seen).await;

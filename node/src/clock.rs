@@ -19,6 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use self::majority::{ClockComparison, compare, corroborated, is_close};
 use self::steady::{SavedTime, SteadyTime};
 use crate::identity::{LOG, read_note, write_note};
+use crate::ticker::Ticker;
 
 /// File with the steady time.
 const FILE: &str = "clock.toml";
@@ -175,7 +176,7 @@ impl ClusterClock {
     }
 
     /// Saves the steady time, and logs when a clock is wrong, for as long as it is polled.
-    pub(crate) async fn run(self: Arc<Self>, env: Env, dir: PathBuf) {
+    pub(crate) async fn run(self: Arc<Self>, env: Env, ticker: Ticker, dir: PathBuf) {
         let (mut logged, mut save_at, mut wrong_checks) = ((false, false), env.clock.now(), 0_u32);
         loop {
             let report = self.report();
@@ -192,7 +193,7 @@ impl ClusterClock {
                 save_at = env.clock.now() + SAVE_EVERY;
             }
             logged = faults;
-            env.clock.sleep(CHECK_EVERY).await;
+            ticker.tick(CHECK_EVERY).await;
         }
     }
 

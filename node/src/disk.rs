@@ -17,12 +17,12 @@ use tokio::sync::watch;
 
 use self::levels::{SpaceGauge, SpaceSample, fit_log};
 use crate::config::Config;
+use crate::ticker::{IDLE_EVERY, Ticker};
 
 /// Name of the reserve in the data directory.
 const RESERVE: &str = "reserve";
-/// Time between two measurements while the log is written, and while it is not.
+/// Time between two measurements while the log is written, or space is short.
 const BUSY_EVERY: Duration = Duration::from_millis(100);
-const IDLE_EVERY: Duration = Duration::from_secs(1);
 /// On a small volume, a group's tail for slow followers takes at most one part in so many of the log.
 const TAIL_SHARE: u64 = 64;
 
@@ -131,15 +131,14 @@ impl DiskMonitor {
     }
 
     /// Measures for as long as the node lives.
-    pub(crate) async fn run(mut self) {
-        let clock = Arc::clone(&self.env.clock);
+    pub(crate) async fn run(mut self, ticker: Ticker) {
         loop {
-            let written = self.groups.log_figures().bytes;
-            let due = clock.now() + IDLE_EVERY;
-            while clock.now() < due && self.groups.log_figures().bytes == written {
-                clock.sleep(BUSY_EVERY).await;
-                if self.status.level() > DiskLevel::Enough {
-                    break;
+            let (written, due) = (self.groups.log_figures().bytes, ticker.next(IDLE_EVERY));
+            if self.status.level() > DiskLevel::Enough {
+                ticker.tick(BUSY_EVERY).await;
+            } else {
+                while self.env.clock.now() < due && self.groups.log_figures().bytes == written {
+                    ticker.tick_or_rest(BUSY_EVERY).await;
                 }
             }
             self.pass().await;

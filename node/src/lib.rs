@@ -45,6 +45,7 @@ mod identity; // data directory and the node's identity in it
 mod memory; // memory in use, and its limits
 mod metrics;
 mod scan_memory;
+mod ticker; // times of periodic tasks
 
 pub use config::{Addresses, ColdSettings, Config, StorageSettings};
 pub use identity::REMOVED;

@@ -16,6 +16,7 @@ use crate::disk::DiskStatus;
 use crate::memory::MemoryPressure;
 use crate::metrics::Metrics;
 use crate::scan_memory::ScanMemory;
+use crate::ticker::Ticker;
 
 /// The process of a node that belongs to a cluster.
 #[derive(Clone)]
@@ -38,6 +39,7 @@ pub(crate) struct ProcessState {
     pub(crate) client: Cluster,
     /// Time of the cluster. Use it instead of the wall clock.
     pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) ticker: Ticker,
     pub(crate) disk: Arc<DiskStatus>,
     /// Memory that the node uses, and its limits.
     pub(crate) pressure: MemoryPressure,

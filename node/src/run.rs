@@ -30,6 +30,7 @@ use crate::replicas::files::INCOMING;
 use crate::scan_memory::ScanMemory;
 use crate::service::NodeService;
 use crate::services::Services;
+use crate::ticker::Ticker;
 use crate::{backup, cold, drain, generation, http, serve, settings, storage};
 
 /// Longest time for telling peers that the node is gone.
@@ -182,7 +183,7 @@ fn spawn_background_tasks(tasks: &mut TaskSet<()>, services: &Services, config: 
     tasks.spawn(thinning::run(replicas.clone()));
     tasks.spawn(cold::run(cold.clone()));
     tasks.spawn(cutoffs::run(replicas.clone()));
-    tasks.spawn(Arc::clone(&process.clock).run(process.env.clone(), process.dir.to_path_buf()));
+    tasks.spawn(Arc::clone(&process.clock).run(process.env.clone(), process.ticker.clone(), process.dir.to_path_buf()));
     tasks.spawn(forgetting::run(replicas.clone(), config.storage.flush_after));
     tasks.spawn(reclaim::run(control.clone(), process.env.clock.now()));
     tasks.spawn(compare::run(replicas.clone(), config.storage.compare_every));
@@ -240,13 +241,14 @@ impl NodeStart<'_> {
             false => RunError::Halt(halt),
         })?;
         groups.generations().restore(generations.clone());
+        let ticker = Ticker::new(&env.clock, groups.log_written());
         // On a full disk, all that follows needs the space of the reserve.
-        tasks.spawn(DiskMonitor::start(env, config, &groups, &service.disk).await.run());
+        tasks.spawn(DiskMonitor::start(env, config, &groups, &service.disk).await.run(ticker.clone()));
         // The log must have its first segment before anything else is written. So a directory that has other data but
         // no log has lost its log, and one that has neither is new.
         groups.log_begun().await;
         let meta_group = start_meta(env, data_dir, config.newest, &identity, &groups).await?;
-        let process = self.process(data_dir, &identity, groups, time);
+        let process = self.process(data_dir, &identity, groups, time, ticker);
         let services = Services::new(process, meta_group, membership, config);
         set_addresses(&services.meta, data_dir);
         if has_run {
@@ -256,7 +258,14 @@ impl NodeStart<'_> {
         Ok(services)
     }
 
-    fn process(&self, data_dir: &DataDir, identity: &Identity, groups: Groups, time: StoredTime) -> Process {
+    fn process(
+        &self,
+        data_dir: &DataDir,
+        identity: &Identity,
+        groups: Groups,
+        time: StoredTime,
+        ticker: Ticker,
+    ) -> Process {
         let Self { env, config, service, .. } = *self;
         let others = data_dir.nodes.iter().filter(|other| NodeId(other.id) != identity.node());
         // The certificate names the advertised host, and not one such as 0.0.0.0.
@@ -272,6 +281,7 @@ impl NodeStart<'_> {
             client: Cluster::connect_node(env, &identity.cluster, seeds),
             clock: Arc::new(ClusterClock::new(env, groups.clone(), time)),
             raft: groups,
+            ticker,
             disk: Arc::clone(&service.disk),
             pressure: MemoryPressure::new(&config.storage),
             scan_memory: Arc::new(ScanMemory::new(config.storage.scan_memory_bytes)),

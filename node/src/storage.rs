@@ -23,10 +23,10 @@ use crate::config::StorageSettings;
 use crate::process::Process;
 use crate::replicas::Replicas;
 
-/// Time between two checks while there is nothing to do.
+/// Time between two checks while the log is written.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(100);
 /// Time between two checks for merges and checksums, which nobody waits for.
-const UPKEEP_EVERY: Duration = Duration::from_millis(250);
+const UPKEEP_EVERY: Duration = Duration::from_millis(200);
 /// Time between two attempts after the disk was full.
 const FULL_WAIT: Duration = Duration::from_secs(1);
 

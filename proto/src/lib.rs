@@ -54,5 +54,9 @@ pub const PROTOCOL_VERSION: u32 = 4;
 /// under this key of the status.
 pub const CLUSTER_KEY: &str = "meridian-cluster";
 
+/// Metadata key by which a call of `NodeStatus` says that it needs no `formation`. That lists all nodes, which is too
+/// much for a caller that asks each of them.
+pub const WITHOUT_FORMATION_KEY: &str = "meridian-without-formation";
+
 /// Name in a node's gRPC health service that is not serving while the node's disk is full.
 pub const HEALTH_DISK: &str = "meridian.disk";

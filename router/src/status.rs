@@ -82,7 +82,7 @@ async fn node_state(
     node: &Node,
 ) -> (v1::NodeState, Option<ClusterView>) {
     router.metrics.node_status_calls.inc();
-    let status = router.cluster.node_status(context, id).await;
+    let status = router.cluster.short_node_status(context, id).await;
     let node = v1::Node {
         id: id.0,
         region: node.region.clone(),

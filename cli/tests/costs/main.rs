@@ -28,39 +28,39 @@ const USED_SHARE_MIN: f64 = 0.85;
 const IDLE_SECOND: Budget = Budget {
     work: "a second of an idle cluster",
     rows: None,
-    limits: &[(Entries, 0.0), (Syncs, 1.0), (SocketWrites, 160.0), (Polls, 1_240.0), (Allocations, 8_600.0)],
+    limits: &[(Entries, 0.0), (Syncs, 1.0), (SocketWrites, 88.0), (Polls, 820.0), (Allocations, 4_200.0)],
 };
 const SMALL_WRITES: Budget = Budget {
     work: "a round of small writes",
     rows: Some(ROUND_REQUESTS * SMALL_ROWS),
-    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 35.0), (Polls, 530.0), (Allocations, 3_560.0)],
+    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 36.0), (Polls, 540.0), (Allocations, 3_680.0)],
 };
 const REMOTE_WRITE: Budget = Budget {
     work: "a request of remote write",
     rows: Some(SAMPLES_PER_REQUEST),
-    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 29.5), (Polls, 730.0), (Allocations, 2_450.0)],
+    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 33.0), (Polls, 730.0), (Allocations, 2_600.0)],
 };
 const STEADY_REMOTE_WRITE: Budget = Budget {
     work: "a request of steady remote write",
     rows: Some(SAMPLES_PER_REQUEST),
-    limits: &[(Entries, 3.5), (Syncs, 2.9), (SocketWrites, 13.8), (Polls, 262.0), (Allocations, 1_030.0)],
+    limits: &[(Entries, 3.5), (Syncs, 2.9), (SocketWrites, 14.0), (Polls, 262.0), (Allocations, 1_030.0)],
 };
 const RARE_SCRAPE: Budget =
-    Budget { work: "a rare scrape", rows: Some(SAMPLES_PER_REQUEST), limits: &[(Allocations, 2_450.0)] };
+    Budget { work: "a rare scrape", rows: Some(SAMPLES_PER_REQUEST), limits: &[(Allocations, 2_780.0)] };
 const INFLUXQL_QUERY: Budget = Budget {
     work: "a short query in InfluxQL",
     rows: Some(QUERY_ROWS),
-    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 10.8), (Polls, 36.0), (Allocations, 735.0)],
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 11.0), (Polls, 41.0), (Allocations, 735.0)],
 };
 const SQL_QUERY: Budget = Budget {
     work: "a short query in SQL",
     rows: Some(QUERY_ROWS),
-    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 32.0), (Polls, 64.0), (Allocations, 4_700.0)],
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 32.5), (Polls, 69.0), (Allocations, 4_700.0)],
 };
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
     rows: Some(1),
-    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 20.7), (LiveBytes, 585.0)],
+    limits: &[(Syncs, 0.05), (SocketWrites, 0.2), (Allocations, 20.7), (LiveBytes, 540.0)],
 };
 
 /// A kind of cost. Each is the sum over three nodes, a router and its SQL worker.

@@ -19,11 +19,15 @@ pub const VIRTUAL_NODES: usize = 1_024;
 pub fn slot_table(shards: &[ShardId]) -> SlotTable {
     let nodes = shards.iter().map(|shard| Node::new(shard.0).quantity(VIRTUAL_NODES));
     let ring = StaticHashRing::new(LittleEndianXxh3, nodes);
-    let owner = |slot: usize| {
-        let slot = u16::try_from(slot).expect("slots are 16 bits");
-        ShardId(ring.calc_candidates(&slot).next().expect("an epoch has at least one shard").key)
-    };
-    SlotTable::new((0..SLOTS).map(owner).collect()).expect("one owner from s1 on for each slot")
+    // Every node does this. The ring of many shards is larger than a processor's cache, so it is searched in order.
+    let mut slots: Vec<u16> = (0..=u16::MAX).collect();
+    slots.sort_by_cached_key(|slot| LittleEndianXxh3.hash_item(slot));
+    let mut owners = vec![ShardId(0); SLOTS];
+    for slot in slots {
+        let owner = ring.calc_candidates(&slot).next().expect("an epoch has at least one shard");
+        owners[usize::from(slot)] = ShardId(owner.key);
+    }
+    SlotTable::new(owners).expect("one owner from s1 on for each slot")
 }
 
 /// Hash function of the ring: the top 64 bits of the 128-bit xxh3 over explicit bytes. A slot is `slot:u16`, a point of

@@ -152,7 +152,7 @@ impl<M: Machine> Replica for Group<M> {
     }
 
     fn voters(&self) -> Vec<NodeId> {
-        self.members().voters.into_values().collect()
+        self.voter_nodes()
     }
 
     fn leads(&self) -> bool {
@@ -169,6 +169,10 @@ impl<M: Machine> Replica for Group<M> {
 
     fn pace(&self, now: Instant, look: Look) -> Option<Beat> {
         self.keep_pace(now, look)
+    }
+
+    fn rests(&self) -> bool {
+        self.pace().rests()
     }
 
     fn freshness(&self) -> &Mutex<Freshness> {

@@ -215,6 +215,9 @@ impl<M: Machine> Group<M> {
         if self.is_damaged() {
             return Err(ProposeError::Moved(None));
         }
+        if M::adds_data(header.kind) || self.spec.group == GroupId::META {
+            self.note_use();
+        }
         let raft = self.raft();
         let clock = &*self.env().clock;
         let waiting = self.shared.progress.begin(clock.now());

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
-use meridian_env::{Env, Halt};
+use meridian_env::{Env, Halt, Instant};
 use meridian_types::{GroupId, Incarnation, NodeId, ReplicaId};
 use tokio::sync::{mpsc, watch};
 
@@ -104,7 +105,7 @@ impl Groups {
         env.spawn(async move { halt(&halted, log.failed().await) });
         env.spawn(timeouts::adjust(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas), groups.timing));
         let replicas = Arc::downgrade(&groups.replicas);
-        env.spawn(pace::keep(Arc::downgrade(&groups.peers), replicas, groups.timing));
+        env.spawn(pace::keep(Arc::downgrade(&groups.peers), replicas, groups.log.written(), groups.timing));
         env.spawn(failover::watch(ended, Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
         env.spawn(indexes::refresh(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
         Ok(groups)
@@ -250,14 +251,19 @@ impl Groups {
         &self.peers.generations
     }
 
-    /// Probes all neighbours now instead of within the next second, so that they learn this node's generation.
+    /// Probes all neighbours now instead of within the next seconds, so that they learn this node's generation.
     pub async fn probe(&self) {
-        self.peers.measure().await;
+        self.peers.measure(Duration::ZERO).await;
     }
 
     /// Returns write statistics of the log since this node started.
     pub fn log_figures(&self) -> LogFigures {
         self.log.figures()
+    }
+
+    /// Returns the start of the last write of the log, with a notification for each.
+    pub fn log_written(&self) -> watch::Receiver<Option<Instant>> {
+        self.log.written()
     }
 
     /// Returns the size of the log's files in bytes.

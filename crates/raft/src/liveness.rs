@@ -2,6 +2,7 @@
 //!
 //! All of this only chooses when votes are asked for. The votes decide who leads.
 
+pub(crate) mod cadence; // the pause between the heartbeats of a quiet leader
 mod lease;
 mod reachability;
 

@@ -15,6 +15,7 @@ use openraft::{ChangeMembers, ServerState};
 
 use crate::disks::DiskLevel;
 use crate::group::{Group, INTERRUPTED, node};
+use crate::liveness::cadence::Cadence;
 use crate::machine::Machine;
 use crate::types::{LogId, Member, StoredMembership, TypeConfig};
 
@@ -97,6 +98,13 @@ impl<M: Machine> Group<M> {
         members_of(&self.effective())
     }
 
+    /// Returns the nodes of the voters, without a look at the learners, of which the catalogue has many.
+    pub(crate) fn voter_nodes(&self) -> Vec<NodeId> {
+        let effective = self.effective();
+        let membership = effective.membership();
+        membership.voter_ids().filter_map(|id| Some(membership.get_node(&id)?.node)).collect()
+    }
+
     /// Returns the members that a majority has agreed on. [`Group::members`] may still be undone.
     pub fn committed_members(&self) -> Members {
         let metrics = self.raft().metrics();
@@ -112,17 +120,33 @@ impl<M: Machine> Group<M> {
     /// Adds a learner, which follows the log and does not vote. It may start with no data at all. Calling this again
     /// changes nothing.
     pub async fn add_learner(&self, replica: ReplicaId, on: NodeId, at: Instant) -> Result<(), MembershipError> {
+        self.add_learners(&[(replica, on)].into(), at).await
+    }
+
+    /// Like [`Group::add_learner`], for several in one entry.
+    pub async fn add_learners(
+        &self,
+        replicas: &BTreeMap<ReplicaId, NodeId>,
+        at: Instant,
+    ) -> Result<(), MembershipError> {
         self.check_leads()?;
-        let effective = self.effective();
-        if let Some(known) = effective.membership().get_node(&replica.0) {
-            return if known.node == on { Ok(()) } else { Err(MembershipError::Elsewhere(replica, known.node)) };
+        let (effective, mut new) = (self.effective(), BTreeMap::new());
+        for (replica, on) in replicas {
+            match effective.membership().get_node(&replica.0) {
+                Some(known) if known.node == *on => {}
+                Some(known) => return Err(MembershipError::Elsewhere(*replica, known.node)),
+                None => _ = new.insert(replica.0, Member { node: *on }),
+            }
+        }
+        if new.is_empty() {
+            return Ok(());
         }
         // A node that joins needs the catalogue at once.
         if self.spec().group != meridian_types::GroupId::META {
-            self.network().backlog.add(replica, self.status().last.unwrap_or_default(), &self.members());
+            let (last, members) = (self.status().last.unwrap_or_default(), self.members());
+            new.keys().for_each(|replica| self.network().backlog.add(ReplicaId(*replica), last, &members));
         }
-        let change = ChangeMembers::AddNodes(BTreeMap::from([(replica.0, Member { node: on })]));
-        self.change(change, Others::Follow, &effective, at).await
+        self.change(ChangeMembers::AddNodes(new), Others::Follow, &effective, at).await
     }
 
     /// Removes learners from the group. Calling this again changes nothing.
@@ -187,6 +211,8 @@ impl<M: Machine> Group<M> {
     /// On the leader, returns the voters that could take over: those that have answered just now, the longest log
     /// first, and those with full disks last.
     pub fn successors(&self) -> Vec<Successor> {
+        let pause = Cadence::of_leader(self.peers(), self.run().timing).extra_pause();
+        let alive = if self.pace().is_quiet() { ALIVE + pause } else { ALIVE };
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -194,7 +220,7 @@ impl<M: Machine> Group<M> {
             let heard = metrics.heartbeat.as_ref()?.get(&id).copied().flatten()?;
             let matched = metrics.replication.as_ref()?.get(&id)?.as_ref().map(|log_id| LogIndex(log_id.index));
             let node = membership.get_node(&id)?.node;
-            (heard.elapsed() < ALIVE).then_some(Successor { replica: ReplicaId(id), node, last: matched })
+            (heard.elapsed() < alive).then_some(Successor { replica: ReplicaId(id), node, last: matched })
         };
         let others = membership.voter_ids().filter(|id| *id != self.spec().replica.0);
         let mut successors: Vec<_> = others.filter_map(successor).collect();
@@ -209,9 +235,9 @@ impl<M: Machine> Group<M> {
         let metrics = metrics.borrow_watched();
         let (membership, now) = (metrics.membership_config.membership(), peers.clock().now());
         let answers = |id| {
-            membership.get_node(id).is_some_and(|member| {
-                peers.distances().is_heard(member.node, now) && self.disk_level(member.node) <= level_max
-            })
+            membership
+                .get_node(id)
+                .is_some_and(|member| peers.hears(member.node, now) && self.disk_level(member.node) <= level_max)
         };
         let followers = metrics.replication.iter().flatten().filter(|(id, _)| answers(id));
         followers.map(|(_, last)| last.map_or(0, |last| last.index)).min()
@@ -220,7 +246,7 @@ impl<M: Machine> Group<M> {
     /// True if enough voters have answered recently to elect a leader, including this replica.
     pub fn hears_majority(&self) -> bool {
         let now = self.env().clock.now();
-        self.is_quorum(|node| node == self.peers().node() || self.peers().distances().is_heard(node, now))
+        self.is_quorum(|node| node == self.peers().node() || self.peers().hears(node, now))
     }
 
     /// True if the voters on the nodes that count are a quorum.

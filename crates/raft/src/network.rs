@@ -310,7 +310,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             return Some(Backoff::new(std::iter::repeat(SNAPSHOT_RETRY_INTERVAL)));
         }
         let (peers, node) = (Arc::clone(&self.peers), self.node);
-        let pause = move || match peers.distances().is_heard(node, peers.clock().now()) {
+        let pause = move || match peers.hears(node, peers.clock().now()) {
             true if peers.disks().level(node) < DiskLevel::Exhausted => RETRY_INTERVAL,
             _ => SILENT_RETRY_INTERVAL,
         };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::{FutureExt, Stream, stream};
 use meridian_env::{ChannelSettings, Clock, Distances, Env, Instant, NodeChannel, deadline};
 use meridian_proto::v1::peer_client::PeerClient;
 use meridian_proto::{CLUSTER_KEY, PROTOCOL_VERSION, failure_of, v1};
@@ -30,6 +31,9 @@ const DISTANCE_MAX: Duration = Duration::from_secs(2);
 /// Time that a node has for its first answer after it became a neighbour.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
 
+/// Time without a sign of life after which their stream is closed.
+const PULSES_PAUSE_MAX: Duration = Duration::from_secs(2);
+
 /// Purpose of a connection. Each purpose has its own, so that heartbeats never wait behind data, nor data behind
 /// snapshots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -49,6 +53,14 @@ struct KnownNode {
     address: Arc<str>,
     /// Time since which it is probed. `None` if it is no neighbour.
     probed_since: Option<Instant>,
+    /// The last probe that has ended, if it was answered.
+    answered_probe: Option<Probe>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Probe {
+    began: Instant,
+    took: Duration,
 }
 
 /// Identity of this node, with the addresses of its peers and the connections to them.
@@ -120,7 +132,10 @@ impl Peers {
         }
         let mut nodes = self.nodes.lock();
         let probed_since = nodes.get(&node).map_or_else(|| Some(self.env.clock.now()), |known| known.probed_since);
-        nodes.insert(node, KnownNode { address: address.into(), probed_since });
+        let before = nodes.insert(node, KnownNode { address: address.into(), probed_since, answered_probe: None });
+        if before.is_some_and(|before| *before.address != *address) {
+            self.pulses.end_stream(node);
+        }
     }
 
     /// Sets the nodes that are probed; `None` stands for all. Closes the connections to the others, once their calls
@@ -130,7 +145,7 @@ impl Peers {
         let mut new = Vec::new();
         for (node, known) in self.nodes.lock().iter_mut() {
             if !is_neighbour(node) {
-                known.probed_since = None;
+                (known.probed_since, known.answered_probe) = (None, None);
             } else if known.probed_since.is_none() {
                 known.probed_since = Some(self.env.clock.now());
                 new.push(*node);
@@ -206,18 +221,45 @@ impl Peers {
         self.timeout.max(3 * self.distances.to(node).unwrap_or_default())
     }
 
-    /// Returns the neighbours. The flag is true if the node has answered recently, or has not had enough time to answer
-    /// yet.
+    /// Returns the neighbours. The flag is true if the node has answered recently or at its last probe, or has not had
+    /// enough time to answer yet.
     pub(crate) fn reachable(&self) -> Vec<(NodeId, bool)> {
         let (now, nodes) = (self.env.clock.now(), self.nodes.lock());
         let others = nodes.iter().filter(|(node, _)| **node != self.node);
-        let answers = |node, since| self.distances.is_heard(node, now) || now < since + FIRST_ANSWER_MAX;
-        others.filter_map(|(node, known)| Some((*node, answers(*node, known.probed_since?)))).collect()
+        let answers = |node, known: &KnownNode| {
+            let is_new = now < known.probed_since? + FIRST_ANSWER_MAX;
+            Some(known.answered_probe.is_some() || is_new || self.distances.is_heard(node, now))
+        };
+        others.filter_map(|(node, known)| Some((*node, answers(*node, known)?))).collect()
     }
 
-    /// Measures the round-trip time to every neighbour, with empty calls.
-    pub(crate) async fn measure(&self) {
-        join_all(self.reachable().into_iter().map(|(node, _)| self.measure_one(node))).await;
+    /// True if a node has answered recently, or at its last probe.
+    pub(crate) fn hears(&self, node: NodeId, now: Instant) -> bool {
+        self.distances.is_heard(node, now)
+            || self.nodes.lock().get(&node).is_some_and(|known| known.answered_probe.is_some())
+    }
+
+    /// Returns the time that the last probe of a node took, if it was answered.
+    pub(crate) fn last_round_trip(&self, node: NodeId) -> Option<Duration> {
+        Some(self.nodes.lock().get(&node)?.answered_probe?.took)
+    }
+
+    /// Returns the number of nodes whose addresses are known.
+    pub(crate) fn count(&self) -> usize {
+        self.nodes.lock().len()
+    }
+
+    /// Measures the round-trip time to neighbours, with empty calls. Leaves out those that have answered a probe that
+    /// began less than `age_max` ago.
+    pub(crate) async fn measure(&self, age_max: Duration) {
+        let now = self.env.clock.now();
+        let is_due = |(node, known): &(&NodeId, &KnownNode)| {
+            **node != self.node
+                && known.probed_since.is_some()
+                && known.answered_probe.is_none_or(|probe| now >= probe.began + age_max)
+        };
+        let due = Vec::from_iter(self.nodes.lock().iter().filter(is_due).map(|(node, _)| *node));
+        join_all(due.into_iter().map(|node| self.measure_one(node))).await;
     }
 
     pub(crate) async fn measure_one(&self, node: NodeId) {
@@ -226,6 +268,9 @@ impl Peers {
             let began = clock.now();
             let answered = self.ask(node, Vec::new(), DISTANCE_MAX).await;
             let now = clock.now();
+            if let Some(known) = self.nodes.lock().get_mut(&node) {
+                known.answered_probe = answered.is_ok().then_some(Probe { began, took: now - began });
+            }
             if answered.is_err() || self.distances.note(node, now - began, now) {
                 return;
             }
@@ -324,6 +369,15 @@ impl Peers {
         Ok(replies.into_inner())
     }
 
+    /// Sends signs of life to `to`, until none has come for a while or the connection breaks.
+    pub(crate) async fn stream_pulses(&self, to: NodeId, pulses: mpsc::Receiver<v1::Pulse>) {
+        let Ok(mut client) = self.client(to, Purpose::Control) else { return };
+        let mut request = tonic::Request::new(until_pause(pulses, Arc::clone(self.clock())));
+        self.identify(to, request.metadata_mut());
+        // If it fails, the next sign of life opens another one.
+        drop(client.pulses(request).boxed().await);
+    }
+
     pub(crate) fn identify(&self, to: NodeId, metadata: &mut MetadataMap) {
         let cluster = self.cluster.parse().expect("a cluster id is hexadecimal digits");
         metadata.insert(CLUSTER_KEY, cluster);
@@ -331,6 +385,13 @@ impl Peers {
         metadata.insert("meridian-to", to.0.into());
         metadata.insert("meridian-protocol", PROTOCOL_VERSION.into());
     }
+}
+
+fn until_pause(pulses: mpsc::Receiver<v1::Pulse>, clock: Arc<dyn Clock>) -> impl Stream<Item = v1::Pulse> + Send {
+    stream::unfold((pulses, clock), |(mut pulses, clock)| async move {
+        let pulse = deadline(&*clock, clock.now() + PULSES_PAUSE_MAX, pulses.recv()).await.ok()??;
+        Some((pulse, (pulses, clock)))
+    })
 }
 
 /// Returns the number under a key of a call's or an answer's metadata.

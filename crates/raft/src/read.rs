@@ -98,7 +98,7 @@ impl<M: Machine> Group<M> {
         until: Instant,
     ) -> Result<(Vec<LogIndex>, UnconfirmedReads), FailedRead> {
         let specs: Vec<GroupSpec> = groups.iter().map(Self::spec).collect();
-        groups.iter().for_each(|group| group.pace().note_read());
+        groups.iter().for_each(Self::note_use);
         let is_stale = Mutant::StaleRead.is_planted() && groups.iter().all(Self::is_leader);
         let (indexes, claims): (Vec<_>, Vec<_>) = if is_stale {
             groups.iter().map(|group| (group.status().applied.unwrap_or_default(), None)).unzip()
@@ -129,7 +129,7 @@ impl<M: Machine> Group<M> {
     /// Returns a read index for any replica of the group, and the claim that a majority must still confirm. Unlike
     /// [`Group::prepare_read`], never waits and never wakes the Raft core.
     pub(crate) fn claimed_read_index(&self) -> Option<(LogIndex, Claim)> {
-        self.pace().note_read();
+        self.note_use();
         let claim = self.claim().filter(|_| !self.is_damaged())?;
         let applied = self.applied_as_leader(claim.vote())?;
         // As in `settled_read_point`, writes may rely on entries of the catalogue that only followers have applied.

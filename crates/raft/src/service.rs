@@ -71,6 +71,8 @@ pub(crate) trait Replica: Send + Sync {
     fn restart_with(&self, timing: Timing) -> futures::future::BoxFuture<'_, ()>;
     /// Turns the replica's own timers on or off. Returns what is to be sent.
     fn pace(&self, now: Instant, look: Look) -> Option<Beat>;
+    /// True if the last look found it dormant, or following a dormant leader.
+    fn rests(&self) -> bool;
     fn freshness(&self) -> &Mutex<Freshness>;
     /// Returns the leader's node, and the ids for a call to the leader.
     fn link_to_leader(&self) -> Option<(NodeId, v1::GroupRef)>;
@@ -268,6 +270,15 @@ impl Peer for Service {
         self.peers.disks().tell(self.peers.node(), response.metadata_mut());
         self.peers.memory.tell(self.peers.node(), response.metadata_mut());
         Ok(response)
+    }
+
+    async fn pulses(&self, request: Request<Streaming<v1::Pulse>>) -> Result<Response<v1::PulsesReply>, Status> {
+        let from = self.check(&request)?;
+        let (metadata, _, mut pulses) = request.into_parts();
+        while pulses.message().await?.is_some() {
+            self.peers.pulses().hear(from, self.peers.clock().now(), &metadata);
+        }
+        Ok(Response::new(v1::PulsesReply {}))
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteReply>, Status> {

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use meridian_client::health::list;
 use meridian_engine::{ColdJob, FileError};
-use meridian_env::{Backoff, Class, Env, TaskSet, deadline};
+use meridian_env::{Backoff, Class, Env, TaskSet};
 use meridian_proto::v1;
 use meridian_raft::Group;
 use meridian_shard::Shard;
@@ -39,9 +39,8 @@ pub(super) async fn run(cold: &ColdTier) -> Infallible {
                 hashing.spawn(hash(cold.clone(), shard, group, job));
             }
         }
-        let next = cold.env.clock.now() + POLL_EVERY;
-        while let Ok(Some(_)) = deadline(&*cold.env.clock, next, hashing.join_next()).await {}
-        cold.env.clock.sleep(next.saturating_duration_since(cold.env.clock.now())).await;
+        cold.process.ticker.tick_or_rest(POLL_EVERY).await;
+        while hashing.try_join_next().is_some() {}
     }
 }
 

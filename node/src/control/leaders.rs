@@ -60,11 +60,12 @@ pub(crate) async fn run(control: Control) {
         keeper.end_drains().await;
         let clock = &*keeper.process.env.clock;
         // If the present write of the log hangs, the next pass comes as soon as that is certain.
-        let pause = DISK_HANGS.checked_sub(keeper.meta.group.log_stalled()).filter(|left| !left.is_zero());
-        let pause = pause.map_or(PASS_EVERY, |left| left.min(PASS_EVERY));
+        let left = DISK_HANGS.checked_sub(keeper.meta.group.log_stalled()).filter(|left| !left.is_zero());
+        let next = keeper.process.ticker.next(PASS_EVERY);
+        let next = left.map_or(next, |left| next.min(clock.now() + left));
         tokio::select! {
             biased;
-            _ = deadline(clock, clock.now() + pause, catalogues.changed()) => {}
+            _ = deadline(clock, next, catalogues.changed()) => {}
             Ok(()) = levels.changed() => {}
         }
     }
@@ -149,13 +150,13 @@ impl LeaderKeeper {
             () if self.process.disk.level() > DiskLevel::Enough => Some(Reason::DiskSpace),
             () => None,
         };
-        let meta = self.meta.group.clone();
-        let own = reason.is_none().then_some(self.process.id);
-        let homes = catalogue.catalogue_homes(own).into_iter().map(replica_id).collect::<Vec<_>>();
-        self.tend(&catalogue, &meta, &homes, reason, None, None).await;
-        for shard in catalogue.shards().values() {
-            let group = self.control.replicas.get(shard.id);
-            if let Some(group) = group {
+        if self.meta.is_leader() {
+            let own = reason.is_none().then_some(self.process.id);
+            let homes = catalogue.catalogue_homes(own).into_iter().map(replica_id).collect::<Vec<_>>();
+            self.tend(&catalogue, &self.meta.group.clone(), &homes, reason, None, None).await;
+        }
+        for (shard, group) in self.control.replicas.all() {
+            if let Some(shard) = catalogue.shards().get(&shard).filter(|_| group.is_leader()) {
                 let members = group.members();
                 let leaves = |moving: &&Move| match moving.phase {
                     MovePhase::Switching => true,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_env::{Class, Context, Halt};
-use meridian_meta::MovePhase;
+use meridian_meta::{Catalogue, MovePhase};
 use meridian_raft::{Group, GroupSpec, JobError};
 use meridian_shard::{Shard, ShardFiles};
 use meridian_types::{Mutant, ReplicaId, ShardId};
@@ -24,13 +24,25 @@ use crate::replicas::{Replicas, retired};
 /// Longest time for one step of a pass.
 const STEP_MAX: Duration = Duration::from_secs(5);
 
-/// Runs one pass over all shards. `stored` are those of which the directory had files when the node started, without
-/// those that were removed since.
-pub(crate) async fn pass(control: &Control, stored: &mut BTreeSet<ShardId>) -> Result<(), Halt> {
+/// Returns the shards of which the catalogue places a replica on this node.
+pub(super) fn placed_here(meta: &MetaReplica, catalogue: &Catalogue) -> BTreeSet<ShardId> {
+    let replica = |shard| catalogue.replica_on(shard, meta.process.id).or_else(|| planted_replica(meta, shard.id));
+    catalogue.shards().values().filter(|shard| replica(shard).is_some()).map(|shard| shard.id).collect()
+}
+
+/// Runs one pass over the shards that concern this node. `placed` is a recent result of [`placed_here`]. `stored` are
+/// those of which the directory had files when the node started, without those that were removed since.
+pub(super) async fn pass(
+    control: &Control,
+    placed: &BTreeSet<ShardId>,
+    stored: &mut BTreeSet<ShardId>,
+) -> Result<(), Halt> {
     let catalogue = control.meta.catalogue();
     let mut unplaced = BTreeSet::new();
     stored.extend(control.backups.uploads.take_written(&catalogue));
-    for shard in catalogue.shards().values() {
+    let concerned: BTreeSet<ShardId> =
+        control.replicas.running.read().keys().chain(placed).chain(&*stored).copied().collect();
+    for shard in concerned.into_iter().filter_map(|shard| catalogue.shards().get(&shard)) {
         if let Some(pending) = catalogue.recoveries().get(&shard.id) {
             if let Some(replica) = catalogue.replica_on(shard, control.process.id) {
                 stored.insert(shard.id);

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::join_all;
 use meridian_env::{Context, Instant};
 use meridian_meta::{Catalogue, Move, MovePhase, MoveStep};
 use meridian_proto::v1;
@@ -58,16 +59,21 @@ impl MemberKeeper {
     /// Takes the next step in each group that this node leads.
     pub(crate) async fn pass(&mut self, replicas: &Replicas) {
         let catalogue = replicas.meta.catalogue();
-        self.recent.retain(|shard, _| catalogue.shards().contains_key(shard));
-        for shard in catalogue.shards().values() {
-            let group = replicas.get(shard.id);
-            if let Some(group) = &group {
-                group.set_readers(catalogue.readers(shard.id).iter().map(|reader| reader.id).collect());
+        let mut led = Vec::new();
+        for (id, group) in replicas.all() {
+            let Some(shard) = catalogue.shards().get(&id) else { continue };
+            group.set_readers(catalogue.readers(id).iter().map(|reader| reader.id).collect());
+            if group.is_leader() {
+                led.push((shard, group));
             }
-            match group.filter(Group::is_leader) {
-                Some(group) => self.tend(&replicas.meta, &catalogue, shard, &group).await,
-                None => drop(self.recent.remove(&shard.id)),
-            }
+        }
+        self.recent.retain(|id, _| led.binary_search_by_key(id, |(shard, _)| shard.id).is_ok());
+        // All at once, so that they share a version of the catalogue.
+        let confirmations =
+            led.iter().map(|(shard, group)| confirm_formed(&replicas.process, &catalogue, shard, group));
+        join_all(Vec::from_iter(confirmations)).await;
+        for (shard, group) in led {
+            self.tend(&replicas.meta, &catalogue, shard, &group).await;
         }
     }
 
@@ -86,7 +92,6 @@ impl MemberKeeper {
         if recent.is_none() || now >= at + LACKS_MAX {
             self.recent.insert(shard.id, (now, status.last));
         }
-        confirm_formed(&meta.process, catalogue, shard, group).await;
         let moving = catalogue.move_of(shard.id);
         let mut wanted = wanted(shard, moving, &members);
         let is_ready = |replica: ReplicaId| {
@@ -152,7 +157,7 @@ async fn confirm_formed(process: &Process, catalogue: &Catalogue, shard: &meridi
         return;
     }
     let context = Context::own(process.env.clock.now() + STEP_MAX);
-    if let Err(failure) = process.client.confirm_formed(&context, shard.id).await {
+    if let Err(failure) = Box::pin(process.client.confirm_formed(&context, shard.id)).await {
         tracing::debug!(shard = %shard.id, %failure, "the catalogue is told later that the shard is formed");
     }
 }

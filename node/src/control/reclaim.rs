@@ -50,7 +50,7 @@ pub(crate) async fn run(control: Control, since: Instant) {
     let clock = &*control.env.clock;
     let mut done = BTreeSet::new();
     while clock.now() < since + RECLAIM_MAX {
-        clock.sleep(POLL_EVERY).await;
+        control.process.ticker.tick_or_rest(POLL_EVERY).await;
         for (shard, leader) in preferred_shards(&control.cold) {
             if done.contains(&shard) || leader == control.process.id {
                 done.insert(shard);

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::FutureExt;
-use meridian_env::{Context, Halt, deadline};
+use futures::{FutureExt, StreamExt, stream};
+use meridian_env::{Context, Halt};
 use meridian_meta::NodeSpec;
 use meridian_raft::Group;
-use meridian_shard::{Shard, ShardCommand};
+use meridian_shard::ShardCommand;
 use meridian_types::{DatabaseId, NodeId, ShardId};
 
 use super::Control;
@@ -25,6 +25,8 @@ use crate::replicas::{RequiredVersion, retired};
 const PASS_EVERY: Duration = Duration::from_millis(500);
 /// Longest time for one command of a pass.
 const STEP_MAX: Duration = Duration::from_secs(5);
+/// Most drops that are under way at a time.
+const DROPS_MAX: usize = 64;
 
 /// Runs passes for as long as the node lives. Returns only if the node must halt.
 pub(crate) async fn run(control: Control, data_dir: DataDir) -> Halt {
@@ -39,7 +41,8 @@ pub(crate) async fn run(control: Control, data_dir: DataDir) -> Halt {
         control,
         data_dir,
         known_nodes,
-        peers_of_version: None,
+        followed_version: None,
+        placed: BTreeSet::new(),
         stored,
         members: MemberKeeper::default(),
         voters: VoterKeeper::default(),
@@ -48,8 +51,11 @@ pub(crate) async fn run(control: Control, data_dir: DataDir) -> Halt {
         if let Err(halt) = reconciler.pass().await {
             return halt;
         }
-        let clock = &*reconciler.control.env.clock;
-        drop(deadline(clock, clock.now() + PASS_EVERY, versions.changed()).await);
+        tokio::select! {
+            biased;
+            Ok(()) = versions.changed() => {}
+            () = reconciler.control.process.ticker.tick_or_rest(PASS_EVERY) => {}
+        }
     }
 }
 
@@ -58,8 +64,10 @@ struct Reconciler {
     data_dir: DataDir,
     /// Nodes in the version of the catalogue whose addresses were last applied.
     known_nodes: BTreeMap<NodeId, NodeSpec>,
-    /// Version of the catalogue by which Raft was last told its peers.
-    peers_of_version: Option<u64>,
+    /// Version of the catalogue by which Raft was last told its peers, and `placed` was found.
+    followed_version: Option<u64>,
+    /// Shards with a replica on this node.
+    placed: BTreeSet<ShardId>,
     /// Shards of which the directory had files when the node started.
     stored: BTreeSet<ShardId>,
     members: MemberKeeper,
@@ -68,8 +76,7 @@ struct Reconciler {
 
 impl Reconciler {
     async fn pass(&mut self) -> Result<(), Halt> {
-        self.follow_addresses().await;
-        self.follow_peers().boxed().await;
+        self.follow_catalogue().boxed().await;
         self.finish_founding().await;
         if let Some(identity) = self.data_dir.identity() {
             while self.control.meta.is_leader() && formation::advance(&self.control.meta, &identity).boxed().await {
@@ -78,7 +85,7 @@ impl Reconciler {
             }
         }
         self.voters.pass(&self.control).boxed().await;
-        lifecycle::pass(&self.control, &mut self.stored).boxed().await?;
+        lifecycle::pass(&self.control, &self.placed, &mut self.stored).boxed().await?;
         self.members.pass(&self.control.replicas).boxed().await;
         self.drop_databases().await;
         self.raise_shards().await;
@@ -119,11 +126,16 @@ impl Reconciler {
         }
     }
 
-    async fn follow_peers(&mut self) {
-        let (catalogue, process) = (self.control.meta.catalogue(), &self.control.process);
-        if self.peers_of_version.replace(catalogue.version()) != Some(catalogue.version()) {
-            process.raft.expect_peers(peers::expected(&catalogue, process.id)).await;
+    /// Does all that takes time for each node or shard of the cluster, once for each version.
+    async fn follow_catalogue(&mut self) {
+        let catalogue = self.control.meta.catalogue();
+        if self.followed_version.replace(catalogue.version()) == Some(catalogue.version()) {
+            return;
         }
+        self.follow_addresses().await;
+        self.placed = lifecycle::placed_here(&self.control.meta, &catalogue);
+        let process = &self.control.process;
+        process.raft.expect_peers(peers::expected(&catalogue, process.id)).await;
     }
 
     /// Notes that this node has founded its cluster, once the catalogue contains it. The next start does not found it
@@ -146,17 +158,14 @@ impl Reconciler {
             let dropped = catalogue.dropped().values();
             dropped.flat_map(|d| d.waiting.iter().map(|shard| (d.id, *shard))).collect()
         };
-        for (database, shard) in pending {
-            let group = self.control.replicas.get(shard);
-            if let Some(group) = group.filter(Group::is_leader) {
-                self.drop_database(&group, database, shard).boxed().await;
-            }
-        }
+        let drop_one = |(database, shard)| self.drop_database(database, shard).boxed();
+        stream::iter(pending).for_each_concurrent(DROPS_MAX, drop_one).await;
     }
 
-    async fn drop_database(&self, group: &Group<Shard>, database: DatabaseId, shard: ShardId) {
+    async fn drop_database(&self, database: DatabaseId, shard: ShardId) {
+        let Some(group) = self.control.replicas.get(shard).filter(Group::is_leader) else { return };
         let at = self.control.env.clock.now() + STEP_MAX;
-        if let Err(error) = self.control.replicas.propose_own(group, ShardCommand::Drop, database, at).await {
+        if let Err(error) = self.control.replicas.propose_own(&group, ShardCommand::Drop, database, at).await {
             tracing::debug!(%database, %shard, %error, "the drop is proposed again at the next pass");
             return;
         }

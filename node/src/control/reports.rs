@@ -92,7 +92,7 @@ impl Control {
         let due: Vec<NodeId> = catalogue.nodes().keys().copied().filter(is_due).collect();
         let context = &Context::own(now + ANSWER_MAX);
         let ask = |node| async move {
-            let status = self.process.client.node_status(context, node).await;
+            let status = self.process.client.short_node_status(context, node).await;
             status.map(|status| self.usage.record(node, &status.groups, now))
         };
         join_all(due.into_iter().map(ask)).await.iter().all(Result::is_ok)

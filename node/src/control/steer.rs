@@ -36,7 +36,7 @@ pub(crate) async fn run(control: Control) {
         {
             steer(&control, &mut at_rest).await;
         }
-        drop(deadline(clock, clock.now() + PASS_EVERY, catalogues.changed()).await);
+        drop(deadline(clock, control.process.ticker.next(PASS_EVERY), catalogues.changed()).await);
     }
 }
 

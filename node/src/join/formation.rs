@@ -52,8 +52,9 @@ pub(crate) async fn advance(meta: &MetaReplica, identity: &Identity) -> bool {
         let replica = replica_id(*id);
         members.voters.contains_key(&replica) || members.learners.contains_key(&replica)
     };
-    if let Some(new) = catalogue.nodes().keys().find(|id| !follows(id)) {
-        return is_done("a node follows the catalogue", meta.group.add_learner(replica_id(*new), *new, at).await);
+    let new = BTreeMap::from_iter(catalogue.nodes().keys().filter(|id| !follows(id)).map(|id| (replica_id(*id), *id)));
+    if !new.is_empty() {
+        return is_done("new nodes follow the catalogue", meta.group.add_learners(&new, at).await);
     }
     if catalogue.is_formed() || catalogue.nodes().len() < begun.nodes as usize {
         return false;

@@ -57,7 +57,7 @@ pub(crate) async fn run(meta: &MetaReplica, nonce: u64, join: &[String]) -> Fail
             }
         }
         is_first = false;
-        meta.env.clock.sleep(PROBE_EVERY).await;
+        meta.process.ticker.tick(PROBE_EVERY).await;
     }
 }
 

@@ -16,6 +16,7 @@ use crate::join::address::check_resolves;
 use crate::join::bootstrap::{JOIN_MAX, send_join};
 use crate::join::duplicate::is_displaced;
 use crate::meta::MetaReplica;
+use crate::ticker::IDLE_EVERY;
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
 const LEADER_POLL_EVERY: Duration = Duration::from_millis(50);
@@ -59,6 +60,7 @@ async fn keep_registered(meta: &MetaReplica, membership: &Membership, join: &[St
             }
             (ask_at, turn) = (clock.now() + ASK_OTHERS_AFTER, turn + 1);
         }
+        let is_registered = outdated.is_none();
         if let Some(at) = outdated
             && let Err(failure) = register(meta, membership, join, at).await
         {
@@ -67,7 +69,8 @@ async fn keep_registered(meta: &MetaReplica, membership: &Membership, join: &[St
             }
             tracing::warn!(node = %meta.process.id, %failure, "the addresses of this node are not known to all yet");
         }
-        drop(deadline(clock, clock.now() + POLL_EVERY, catalogues.changed()).await);
+        let pause = if is_registered { IDLE_EVERY } else { POLL_EVERY };
+        drop(deadline(clock, meta.process.ticker.next(pause), catalogues.changed()).await);
     }
 }
 

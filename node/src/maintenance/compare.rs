@@ -26,7 +26,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(3_600);
 pub(crate) async fn run(replicas: Replicas, every: Duration) {
     let mut due: BTreeMap<ShardId, Instant> = BTreeMap::new();
     loop {
-        replicas.env.clock.sleep(POLL_EVERY).await;
+        replicas.process.ticker.tick(POLL_EVERY).await;
         let led: BTreeMap<ShardId, Group<Shard>> = replicas
             .running
             .read()

@@ -28,7 +28,7 @@ struct FutureCutoff {
 /// Counts the future cutoffs for as long as it is polled.
 pub(crate) async fn run(replicas: Replicas) {
     loop {
-        replicas.env.clock.sleep(COUNT_EVERY).await;
+        replicas.process.ticker.tick(COUNT_EVERY).await;
         replicas.process.metrics.set_future_cutoffs(find_in_job(&replicas).await.len());
     }
 }

@@ -32,7 +32,7 @@ struct FullSweep {
 pub(crate) async fn run(replicas: Replicas, expired_every: Duration) {
     let mut swept: BTreeMap<ShardId, FullSweep> = BTreeMap::new();
     loop {
-        replicas.env.clock.sleep(PASS_EVERY).await;
+        replicas.process.ticker.tick(PASS_EVERY).await;
         let sweeps = replicas
             .all()
             .into_iter()

@@ -2,7 +2,7 @@
 //! points are too old. Removes no points itself: every replica applies the cutoff at the same entry, whatever its own
 //! clock says. Shards ignore a cutoff below their own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration as Wait;
 
 use futures::future::join_all;
@@ -27,7 +27,7 @@ const STEP_NANOS_MAX: i64 = 30 * 1_000_000_000;
 pub(crate) async fn run(replicas: Replicas) {
     let mut cutoffs = CutoffSchedule::default();
     loop {
-        replicas.env.clock.sleep(PASS_EVERY).await;
+        replicas.process.ticker.tick(PASS_EVERY).await;
         pass(&replicas, &mut cutoffs).await;
     }
 }
@@ -37,11 +37,10 @@ async fn pass(replicas: &Replicas, cutoffs: &mut CutoffSchedule) {
     let kept = |database: &meridian_meta::Database| (database.id, database.retention);
     let catalogue = replicas.meta.catalogue();
     let databases = catalogue.databases().values().map(kept).filter(|(_, r)| r.nanos() > 0).collect();
-    let shards_of: BTreeMap<&str, BTreeSet<ShardId>> =
-        catalogue.placements().keys().map(|name| (name.as_str(), catalogue.shards_of(name))).collect();
     let is_home = |shard, database| {
         let placement = catalogue.database_by_id(database).map(|database| database.placement.as_str());
-        shards_of.len() == 1 || placement.is_some_and(|placement| shards_of[placement].contains(&shard))
+        let home = catalogue.epoch_of(shard).map(|epoch| catalogue.placement_of_epoch(epoch.id));
+        catalogue.placements().len() == 1 || home.is_some() && placement == home
     };
     let groups = replicas.running.read().clone();
     let shards = groups.iter().map(|(id, group)| (*id, group.is_leader())).collect();

@@ -23,7 +23,7 @@ type AppliedThinning = BTreeMap<DatabaseId, Thinning>;
 pub(crate) async fn run(replicas: Replicas) {
     let mut applied: BTreeMap<ShardId, AppliedThinning> = BTreeMap::new();
     loop {
-        replicas.env.clock.sleep(PASS_EVERY).await;
+        replicas.process.ticker.tick(PASS_EVERY).await;
         let catalogue = replicas.meta.catalogue();
         let Some(now) =
             replicas.process.clock.earliest().filter(|_| catalogue.cluster_version() >= ClusterVersion::V0_4)

@@ -21,6 +21,12 @@ const STALL_MAX: Duration = Duration::from_secs(3);
 /// Longest wait for the version of the newest catalogue.
 const REFRESH_MAX: Duration = Duration::from_secs(5);
 
+/// Size of a cluster from which commands that come in crowds wait for each other.
+const GATHERING_NODES_MIN: usize = 10;
+/// Time for which they wait, for each node and at most.
+const GATHER_PER_NODE: Duration = Duration::from_millis(5);
+const GATHER_MAX: Duration = Duration::from_millis(500);
+
 /// This node's replica of the meta group.
 #[derive(Clone)]
 pub(crate) struct MetaReplica(ThreadSafe<Arc<MetaState>>);
@@ -85,6 +91,15 @@ impl MetaReplica {
     pub(crate) async fn in_job<T: Send + 'static>(&self, job: impl FnOnce(&Catalogue) -> T + Send + 'static) -> T {
         let catalogue = self.catalogue();
         meridian_env::run(&*self.env.work, Class::Control, move || job(&catalogue)).await
+    }
+
+    /// Delays a command that many nodes or shards send at about the same time. Every node stores each version of the
+    /// catalogue, so in a large cluster such commands are proposed together, and become one.
+    pub(crate) async fn wait_for_others(&self) {
+        let nodes = self.catalogue().nodes().len();
+        if nodes >= GATHERING_NODES_MIN && self.is_leader() {
+            self.process.ticker.tick((GATHER_PER_NODE * nodes as u32).min(GATHER_MAX)).await;
+        }
     }
 
     /// Proposes a command to the catalogue's group and waits for its reply.

@@ -21,7 +21,7 @@ mod upgrade; // raises the cluster version
 use meridian_env::{AuditEvent, Class, Identity};
 use meridian_meta::{Command, Reply};
 use meridian_proto::v1::admin_server::Admin;
-use meridian_proto::{token_hash, v1};
+use meridian_proto::{WITHOUT_FORMATION_KEY, token_hash, v1};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ReplicaId, ShardId};
 use tonic::{Request, Response, Status};
 
@@ -49,10 +49,10 @@ impl Admin for NodeService {
         refuse_router_call("the status of the cluster")
     }
 
-    async fn node_status(&self, _request: Request<v1::NodeStatusRequest>) -> Served<v1::NodeStatusReply> {
-        let service = self.clone();
+    async fn node_status(&self, request: Request<v1::NodeStatusRequest>) -> Served<v1::NodeStatusReply> {
+        let (service, has_formation) = (self.clone(), !request.metadata().contains_key(WITHOUT_FORMATION_KEY));
         // `apply` may hold a machine's lock for long, so this runs in a job.
-        let status = meridian_env::run(&*self.env.work, Class::Control, move || service.status()).await;
+        let status = meridian_env::run(&*self.env.work, Class::Control, move || service.status(has_formation)).await;
         Ok(Response::new(status))
     }
 
@@ -139,7 +139,7 @@ impl Admin for NodeService {
     async fn confirm_fence(&self, request: Request<v1::ConfirmFenceRequest>) -> Served<v1::ConfirmFenceReply> {
         let v1::ConfirmFenceRequest { version, shard } = request.into_inner();
         let command = Command::ConfirmFence { version, shard: ShardId(shard) };
-        self.command(&command).await?;
+        self.report(&command).await?;
         Ok(Response::new(v1::ConfirmFenceReply {}))
     }
 
@@ -178,7 +178,7 @@ impl Admin for NodeService {
         let database = DatabaseId(request.database);
         let shard = ShardId(request.shard);
         let command = Command::ConfirmDropped { database, shard };
-        self.command(&command).await?;
+        self.report(&command).await?;
         Ok(Response::new(v1::ConfirmDroppedReply {}))
     }
 
@@ -203,7 +203,7 @@ impl Admin for NodeService {
             v1::ConfirmFormedRequest { shard, reader: 0 } => Command::ConfirmFormed { shard: ShardId(shard) },
             v1::ConfirmFormedRequest { shard, reader } => Command::ConfirmReader(ShardId(shard), ReplicaId(reader)),
         };
-        self.command(&command).await?;
+        self.report(&command).await?;
         Ok(Response::new(v1::ConfirmFormedReply {}))
     }
 

@@ -127,6 +127,7 @@ impl NodeService {
         let at = check_node(request.node.clone()).map_err(plain)?;
         let reachable = check_reachable(&self.env, meta.process.id, &at, request.nonce);
         tokio::try_join!(biased; reachable, duplicate::check_registration(meta, &at, request.nonce)).map_err(plain)?;
+        meta.wait_for_others().await;
         let id = record_node(meta, at, request.nonce, newest).await?;
         Ok(v1::JoinReply {
             cluster: meta.process.cluster.to_string(),

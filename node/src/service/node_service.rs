@@ -77,6 +77,12 @@ impl NodeService {
         self.meta()?.command(command, deadline_in(&self.env, 0)).await.map_err(status)
     }
 
+    /// Like [`Self::command`], for what many shards report at about the same time.
+    pub(super) async fn report(&self, command: &Command) -> Result<(), Status> {
+        self.meta()?.wait_for_others().await;
+        self.command(command).await.map(drop)
+    }
+
     /// Like [`Self::command`]. Returns a version of the catalogue that has the change.
     pub(super) async fn change(&self, command: &Command) -> Result<u64, Status> {
         self.command(command).await?;
@@ -103,8 +109,8 @@ impl NodeService {
         meridian_metrics::page(self.member().map(|services| &services.metrics), figures, accept)
     }
 
-    /// Returns the answer to `NodeStatus`.
-    pub(super) fn status(&self) -> v1::NodeStatusReply {
+    /// Returns the answer to `NodeStatus`. Without `has_formation`, it does not list all nodes.
+    pub(super) fn status(&self, has_formation: bool) -> v1::NodeStatusReply {
         let (phase, waits_for, services) = match (self.membership.phase(), self.member()) {
             (Phase::Waiting(why), _) => (v1::Phase::NotInitialised, self.absence().unwrap_or(why), None),
             (Phase::Initialising, _) | (_, None) => (v1::Phase::Initialising, String::new(), None),
@@ -123,7 +129,7 @@ impl NodeService {
             waits_for,
             disk: self.disk.report(),
             requires_tls: !Plaintext::of(&*self.env.net).cluster,
-            ..services.map(|services| member_status(services)).unwrap_or_default()
+            ..services.map(|services| member_status(services, has_formation)).unwrap_or_default()
         }
     }
 
@@ -177,7 +183,7 @@ impl NodeService {
 }
 
 /// Returns the parts of the status that only a member of a cluster has.
-fn member_status(services: &Services) -> v1::NodeStatusReply {
+fn member_status(services: &Services, has_formation: bool) -> v1::NodeStatusReply {
     let Services { process, meta, replicas, cold, .. } = services;
     let catalogue = meta.catalogue();
     v1::NodeStatusReply {
@@ -192,7 +198,7 @@ fn member_status(services: &Services) -> v1::NodeStatusReply {
         generation: Some(process.raft.generations().report()),
         authentication: catalogue.authentication().is_enabled,
         cluster_version: catalogue.cluster_version().number(),
-        formation: formation(&catalogue),
+        formation: has_formation.then(|| formation(&catalogue)).flatten(),
         ..Default::default()
     }
 }

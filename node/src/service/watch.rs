@@ -165,7 +165,7 @@ pub(super) fn serve(
 async fn wait(process: &Process, catalogues: &mut watch::Receiver<Arc<Catalogue>>) {
     let clock = &*process.env.clock;
     // The result does not matter: after a change or a timeout, the next update contains the present state.
-    drop(deadline(clock, clock.now() + REPEAT_EVERY, catalogues.changed()).await);
+    drop(deadline(clock, process.ticker.next(REPEAT_EVERY), catalogues.changed()).await);
 }
 
 fn changed<T: PartialEq + Clone>(sent: &mut T, now: T) -> Option<T> {

@@ -19,7 +19,7 @@ pub(super) async fn run(replicas: &Replicas) -> Halt {
                 Err(error) => replicas.report_damage(shard, &error.to_string()),
             }
         }
-        replicas.env.clock.sleep(UPKEEP_EVERY).await;
+        replicas.process.ticker.tick_or_rest(UPKEEP_EVERY).await;
     }
 }
 

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::pin::pin;
 
-use meridian_env::{Class, Halt, Instant, TaskSet, deadline};
+use meridian_env::{Class, Halt, Instant, TaskSet};
 use meridian_raft::{Group, JobError};
 use meridian_shard::Shard;
 use meridian_types::ShardId;
@@ -64,11 +65,13 @@ pub(super) async fn run(replicas: &Replicas, running: &RunningCompactions) -> Re
                 compactor.start(shard, group).await?;
             }
         }
-        let next_pass = clock.now() + UPKEEP_EVERY;
-        while !compactor.has_worked
-            && let Ok((shard, outcome)) = deadline(clock, next_pass, next_ended(&mut compactor.tasks)).await
-        {
-            compactor.record(shard, outcome).await?;
+        let mut next_pass = pin!(replicas.process.ticker.tick_or_rest(UPKEEP_EVERY));
+        while !compactor.has_worked {
+            tokio::select! {
+                biased;
+                (shard, outcome) = next_ended(&mut compactor.tasks) => compactor.record(shard, outcome).await?,
+                () = &mut next_pass => break,
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) async fn run(replicas: &Replicas, settings: &StorageSettings) -> Infa
     let mut round_began = clock.now();
     let mut unaged: BTreeSet<ShardId> = BTreeSet::new();
     loop {
-        clock.sleep(PASS_EVERY).await;
+        replicas.process.ticker.tick(PASS_EVERY).await;
         let shards = replicas.all();
         let is_short =
             shards.iter().any(|(_, group)| group.memory_shortage().is_some_and(|(at, _)| at == replicas.process.id));

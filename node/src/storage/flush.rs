@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use meridian_env::{Class, Halt, Instant, TaskSet, deadline};
+use meridian_env::{Class, Halt, Instant, TaskSet};
 use meridian_raft::{DiskLevel, Group, JobError};
 use meridian_shard::Shard;
 use meridian_types::ShardId;
@@ -49,7 +49,6 @@ pub(super) async fn run(
     segment_bytes: u64,
     compactions: &RunningCompactions,
 ) -> Result<Infallible, Halt> {
-    let clock = &*replicas.env.clock;
     let mut flusher = Flusher {
         replicas,
         settings,
@@ -66,8 +65,10 @@ pub(super) async fn run(
         if flusher.is_look_due() {
             flusher.start_flushes().await;
         }
-        if let Ok((shard, outcome)) = deadline(clock, clock.now() + POLL_EVERY, next_ended(&mut flusher.tasks)).await {
-            flusher.record(shard, outcome)?;
+        tokio::select! {
+            biased;
+            (shard, outcome) = next_ended(&mut flusher.tasks) => flusher.record(shard, outcome)?,
+            () = replicas.process.ticker.tick_or_rest(POLL_EVERY) => {}
         }
     }
 }

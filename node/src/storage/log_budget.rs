@@ -21,7 +21,7 @@ pub(super) async fn run(replicas: &Replicas, settings: &StorageSettings, segment
     let mut backoff = PollBackoff::default();
     let mut postponed = BTreeMap::new();
     loop {
-        clock.sleep(POLL_EVERY).await;
+        replicas.process.ticker.tick_or_rest(POLL_EVERY).await;
         if backoff.is_due(&replicas.meta.group, clock.now())
             && let Err(halt) = purge_meta(&replicas.meta, settings.log_keep_bytes).await
         {

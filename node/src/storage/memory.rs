@@ -31,7 +31,7 @@ pub(crate) async fn track(replicas: &Replicas) -> Infallible {
             shortage.is_some(),
         );
         replicas.process.load.record(replicas.env.clock.wall(), || load_sample(&replicas.process, used_bytes));
-        replicas.env.clock.sleep(POLL_EVERY).await;
+        replicas.process.ticker.tick_or_rest(POLL_EVERY).await;
     }
 }
 

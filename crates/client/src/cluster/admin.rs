@@ -6,9 +6,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_env::{Context, NodeChannel, deadline};
 use meridian_proto::v1::admin_client::AdminClient;
-use meridian_proto::{failure_of, v1};
+use meridian_proto::{WITHOUT_FORMATION_KEY, failure_of, v1};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, FieldType, GroupId, NodeId, ReplicaId, ShardId};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::cluster::distance::ProbeResult;
 use crate::cluster::map::Map;
@@ -402,10 +402,25 @@ impl Cluster {
 
     /// Returns the state of one node and of its groups.
     pub async fn node_status(&self, context: &Context, node: NodeId) -> Result<v1::NodeStatusReply, Failure> {
+        self.ask_status(context, node, Request::new(v1::NodeStatusRequest {})).await
+    }
+
+    /// Like [`Cluster::node_status`], for a caller that asks many nodes. The answer may lack `formation`.
+    #[doc(hidden)]
+    pub async fn short_node_status(&self, context: &Context, node: NodeId) -> Result<v1::NodeStatusReply, Failure> {
+        self.ask_status(context, node, short_status_request()).await
+    }
+
+    async fn ask_status(
+        &self,
+        context: &Context,
+        node: NodeId,
+        request: Request<v1::NodeStatusRequest>,
+    ) -> Result<v1::NodeStatusReply, Failure> {
         let map = self.map();
         let known = map.nodes.get(&node).ok_or_else(|| Failure::new(Code::NoGroup, format!("{node} is not known")))?;
         let mut client = self.inner.channels.admin(&Arc::clone(&known.data_address));
-        let call = client.node_status(v1::NodeStatusRequest {});
+        let call = client.node_status(request);
         let late = |_| Failure::new(Code::Unreachable, format!("{node} did not answer in time"));
         let reply = deadline(&*self.inner.env.clock, context.deadline, call).await.map_err(late)?;
         let reply = reply.map(Response::into_inner).map_err(|status| failure_of(&status, false))?;
@@ -421,6 +436,13 @@ impl Cluster {
         }
         Ok(reply)
     }
+}
+
+/// Returns a request for the status of a node without the list of all others.
+pub(super) fn short_status_request() -> Request<v1::NodeStatusRequest> {
+    let mut request = Request::new(v1::NodeStatusRequest {});
+    request.metadata_mut().insert(WITHOUT_FORMATION_KEY, 1.into());
+    request
 }
 
 /// Makes the failure for a command that was applied, but whose result has not reached this process in time. It must not

@@ -16,11 +16,14 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::Cluster;
+use crate::cluster::admin::short_status_request;
 use crate::cluster::distance::in_turn;
 
 /// Shortest and longest time between two polls of the generations. A change of the catalogue is followed by one soon.
 const POLL_PAUSE_MIN: Duration = Duration::from_secs(1);
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The shortest time counts once for so many nodes of a poll.
+const NODES_PER_PAUSE: usize = 16;
 /// Polls of all nodes that follow a change. Each has begun a new generation by the last of them, so a copy that lacks
 /// the change is noticed on any node. Later polls ask a few nodes in turn.
 const POLLS_OF_ALL: usize = 3;
@@ -67,11 +70,12 @@ impl Cluster {
                 ..POLLS_OF_ALL => map.nodes.keys().copied().collect(),
                 turn => in_turn(&map, turn).collect(),
             };
+            let count = nodes.len();
             let nodes = nodes.iter().map(|id| channels.admin(&map.nodes[id].data_address));
             let checks = join_all(nodes.map(|node| channels.rollbacks.check(node, &map.cluster)));
             // A node that does not answer is checked when its next connection opens.
             drop(deadline(clock, clock.now() + ANSWER_WAIT_MAX, checks).await);
-            clock.sleep(POLL_PAUSE_MIN).await;
+            clock.sleep((POLL_PAUSE_MIN * (count / NODES_PER_PAUSE).max(1) as u32).min(POLL_PAUSE_MAX)).await;
         }
     }
 }
@@ -100,7 +104,7 @@ impl RollbackDetector {
     ) -> Result<v1::NodeStatusReply, Status> {
         // Answers may overtake each other, so each is compared with what was known before its call.
         let before = self.seen.lock().clone();
-        let status = node.node_status(v1::NodeStatusRequest {}).await?.into_inner();
+        let status = node.node_status(short_status_request()).await?.into_inner();
         let is_checked = status.cluster == cluster && self.is_enabled.load(Ordering::Relaxed);
         let Some(generation) = status.generation.filter(|_| is_checked) else { return Ok(status) };
         if before.get(&status.nonce).is_some_and(|seen| seen.is_ahead_of(status.process, generation)) {

@@ -261,10 +261,11 @@ impl Cluster {
         let by_leader = self.by_leader(shards);
         let asked = by_leader.keys().flatten().map(|(node, _)| *node).collect();
         let is_gathered = may_gather && self.hold_majorities(shards, &asked);
-        let others = |led: &[ShardId]| -> Vec<ShardId> {
-            shards.iter().copied().filter(|shard| is_gathered && !led.contains(shard)).collect()
-        };
+        let voted = &if is_gathered { self.by_voter(shards) } else { BTreeMap::new() };
         let scans = by_leader.into_iter().map(|(leader, led)| async move {
+            // A node is asked only for the votes that it has. Without any, it confirms its answer itself.
+            let voted = leader.as_ref().and_then(|(node, _)| voted.get(node)).map_or(&[][..], Vec::as_slice);
+            let others = |led: &[ShardId]| Vec::from_iter(voted.iter().copied().filter(|shard| !led.contains(shard)));
             let together = match leader {
                 Some(leader) if led.len() > 1 || is_gathered => {
                     self.scan_together(context, leader, (&led, &others(&led)), question).await?
@@ -287,6 +288,15 @@ impl Cluster {
             by_leader.entry(self.known_leader((*shard).into())).or_default().push(*shard);
         }
         by_leader
+    }
+
+    /// Returns for each node those of the shards of which it has a voter.
+    fn by_voter(&self, shards: &[ShardId]) -> BTreeMap<NodeId, Vec<ShardId>> {
+        let (map, mut by_voter) = (self.map(), BTreeMap::<_, Vec<ShardId>>::new());
+        for (id, shard) in shards.iter().filter_map(|id| Some((id, map.shards.get(id)?))) {
+            shard.replicas.values().for_each(|node| by_voter.entry(*node).or_default().push(*id));
+        }
+        by_voter
     }
 
     /// Records that a replica which claims to lead a shard may be deposed by the one that this vote is for.

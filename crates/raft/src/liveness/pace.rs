@@ -5,41 +5,46 @@
 //! when it is *dormant*, because nobody has written or read for a while.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, select};
 use meridian_env::{Instant, deadline};
-use meridian_types::NodeId;
+use meridian_types::{GroupId, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
 
 use crate::group::Group;
+use crate::liveness::cadence::Cadence;
 use crate::liveness::failover::LeaderLoss;
-use crate::liveness::nodes::HeardCall;
+use crate::liveness::nodes::{HeardCall, PulseStep};
 use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::peers::Peers;
-use crate::service::ReplicaMap;
+use crate::service::{Replica, ReplicaMap};
 use crate::types::TypeConfig;
 
 /// Time without a new entry after which a leader is quiet.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
-/// Time without a new entry or a read after which a leader is dormant.
+/// Time without a write or a read after which a leader is dormant.
 const DORMANT_AFTER: Duration = Duration::from_secs(15);
-/// Longest time from one heartbeat of a quiet leader to the answer to the next one, if its node vouches for it. Whoever
-/// asks which replicas answer wants to have heard of them within a second.
-const SPARSE_MS: u64 = 850;
+/// Most members of a group whose leader sends all heartbeats while it has new entries. The catalogue has one on each
+/// node, and most of these have no use for heartbeats.
+const BEATING_MEMBERS_MAX: usize = 16;
 
 /// Recent activity of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     state: Mutex<State>,
-    /// True if there was a read since the last look.
-    was_read: AtomicBool,
+    /// True if there was a write or a read since the last look.
+    was_used: AtomicBool,
+    /// True if the last look found the replica dormant, or following a dormant leader.
+    rests: AtomicBool,
     /// Held while the replica takes its turns to ask for votes.
     pub(super) election_turns: tokio::sync::Mutex<()>,
 }
@@ -52,8 +57,8 @@ struct State {
     given_up_at: Option<Instant>,
     /// Last entry, and the time at which it was first seen.
     last: Option<(Option<u64>, Instant)>,
-    /// Time at which a read was last seen.
-    read_at: Option<Instant>,
+    /// Time at which a write or a read was last seen.
+    used_at: Option<Instant>,
     /// Time at which the next heartbeat is due, if this is a quiet leader.
     beats_at: Option<Instant>,
     /// Number of heartbeats that were left out since the last one.
@@ -87,8 +92,8 @@ pub(crate) enum Look {
 }
 
 impl Look {
-    fn of(number: u64, near: Timing) -> Self {
-        match number % (2 * (left_out_max(near) + 1)) {
+    fn of(number: u64, near: Cadence) -> Self {
+        match number % (2 * (near.left_out_max() + 1)) {
             0 => Self::Round,
             place if place % 2 == 0 => Self::Beat,
             _ => Self::Between,
@@ -119,13 +124,6 @@ pub(crate) enum Beat {
     Pulse(Vec<NodeId>),
 }
 
-/// Returns the number of heartbeats that a quiet leader leaves out before each that it sends.
-fn left_out_max(timing: Timing) -> u64 {
-    // An answer takes at most two thirds of an interval: see `Timing::stretched`.
-    let sparse = SPARSE_MS.saturating_sub(timing.heartbeat_ms * 2 / 3);
-    (sparse / (timing.heartbeat_ms * 17 / 16)).saturating_sub(1)
-}
-
 impl State {
     /// Returns the time since which the log ends with this entry.
     fn unchanged_since(&mut self, last: Option<u64>, now: Instant) -> Instant {
@@ -136,18 +134,17 @@ impl State {
 }
 
 impl Pace {
-    /// Keeps a leader from becoming dormant.
-    pub(crate) fn note_read(&self) {
-        self.was_read.store(true, Ordering::Relaxed);
-    }
-
-    /// True if this leader has had neither an entry nor a read for a while.
+    /// True if this leader has had neither a write nor a read for a while. Entries of the cluster's own do not count.
     fn is_dormant(&self, now: Instant) -> bool {
         let mut state = self.state.lock();
-        if self.was_read.swap(false, Ordering::Relaxed) {
-            state.read_at = Some(now);
+        if self.was_used.swap(false, Ordering::Relaxed) {
+            state.used_at = Some(now);
         }
-        state.read_at.max(state.last.map(|(_, since)| since)).is_some_and(|at| now >= at + DORMANT_AFTER)
+        state.used_at.is_none_or(|at| now >= at + DORMANT_AFTER)
+    }
+
+    pub(crate) fn rests(&self) -> bool {
+        self.rests.load(Ordering::Relaxed)
     }
 
     /// Stops waiting for the leader, because its process has ended or it is silent.
@@ -169,13 +166,13 @@ impl Pace {
     }
 
     /// True if a follower hears its leader, or the leader's node.
-    fn is_led(&self, now: Instant, timing: Timing, contact: LeaderContact) -> bool {
-        let mut state = self.state.lock();
+    fn is_led(&self, now: Instant, cadence: Cadence, contact: LeaderContact) -> bool {
+        let (mut state, timing) = (self.state.lock(), cadence.timing);
         let written_at = state.unchanged_since(contact.last, now);
         let Some(at) = contact.replica.filter(|at| Some(*at) > state.given_up_at) else { return false };
         let node_heard = contact.node.map_or(at, |call| call.at.max(at));
         // The node goes on, and the leader should have sent another heartbeat.
-        let sparse = Duration::from_millis(timing.heartbeat_ms) * (left_out_max(timing) as u32 + 1);
+        let sparse = Duration::from_millis(timing.heartbeat_ms) * (cadence.left_out_max() as u32 + 1);
         let is_left = node_heard > at + sparse * 3 / 2;
         // An entry shows that the leader has woken, even before its node says so.
         let is_dormant = contact.node.is_some_and(|call| call.is_dormant && call.at > written_at);
@@ -184,8 +181,10 @@ impl Pace {
     }
 
     /// Returns what a replica needs that does not lead. There is no `contact` if it knows no leader.
-    fn need_of_follower(&self, now: Instant, timing: Timing, contact: Option<LeaderContact>) -> Need {
-        let is_led = contact.is_some_and(|contact| self.is_led(now, timing, contact));
+    fn need_of_follower(&self, now: Instant, cadence: Cadence, contact: Option<LeaderContact>) -> Need {
+        let (is_led, timing) = (contact.is_some_and(|contact| self.is_led(now, cadence, contact)), cadence.timing);
+        let is_dormant = contact.and_then(|contact| contact.node).is_some_and(|call| call.is_dormant);
+        self.rests.store(is_led && is_dormant, Ordering::Relaxed);
         let mut state = self.state.lock();
         state.beats_at = None;
         let silent_since = state.silent_since.take().unwrap_or(now);
@@ -213,21 +212,23 @@ impl Pace {
         &self,
         now: Instant,
         look: Look,
-        timing: Timing,
+        cadence: Cadence,
         last: Option<u64>,
         is_vouched: impl FnOnce() -> bool,
     ) -> Need {
-        let mut state = self.state.lock();
+        let (mut state, timing) = (self.state.lock(), cadence.timing);
         if now < state.unchanged_since(last, now) + QUIET_AFTER {
             state.beats_at = None;
             return Need::Timers;
         }
-        if look == Look::Between || state.beats_at.is_some_and(|at| now < at) {
+        // openraft sends none that comes too early. But a round counts after a sign of life, since the node may rest
+        // until the next one.
+        let is_early = state.beats_at.is_some_and(|at| now < at) && (look != Look::Round || state.left_out == 0);
+        if look == Look::Between || is_early {
             return Need::Nothing;
         }
-        // openraft sends none that comes too early.
         state.beats_at = Some(now + interval(timing) * 2 - interval(timing) / 8);
-        if look != Look::Round && state.left_out < left_out_max(timing) && is_vouched() {
+        if look != Look::Round && state.left_out < cadence.left_out_max() && is_vouched() {
             state.left_out += 1;
             return Need::Pulse;
         }
@@ -242,50 +243,96 @@ fn interval(timing: Timing) -> Duration {
 }
 
 /// Looks after all replicas of a node for as long as it lives. `near` are the timeouts within a region.
-pub(crate) async fn keep(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>>, near: Timing) {
-    for number in 0.. {
-        let Some(clock) = peers.upgrade().map(|peers| Arc::clone(peers.clock())) else { return };
-        clock.sleep(interval(near)).await;
+pub(crate) async fn keep(
+    peers: Weak<Peers>,
+    replicas: Weak<RwLock<ReplicaMap>>,
+    mut log_written: watch::Receiver<Option<Instant>>,
+    near: Timing,
+) {
+    let mut number = 0;
+    loop {
         let (Some(peers), Some(replicas)) = (peers.upgrade(), replicas.upgrade()) else { return };
+        let clock = Arc::clone(peers.clock());
         let all: Vec<_> = replicas.read().values().cloned().collect();
         drop(replicas);
-        let (mut heartbeats, mut pulses) = (Vec::new(), BTreeSet::new());
-        for beat in all.iter().filter_map(|replica| replica.pace(clock.now(), Look::of(number, near))) {
-            match beat {
-                Beat::Heartbeat(heartbeat) => heartbeats.push(heartbeat),
-                Beat::Pulse(nodes) => pulses.extend(nodes),
+        let cadence = Cadence::of_leader(&peers, near);
+        let is_silent = look_at(&peers, &all, Look::of(number, cadence), near).await;
+        // With longer timeouts, heartbeats are due between the rounds of a small cluster.
+        let can_wait = |timing| timing == near || !cadence.extra_pause().is_zero();
+        let is_at_rest = is_silent && all.iter().all(|replica| replica.rests() && can_wait(replica.timing()));
+        let (began, stirred) = (clock.now(), Arc::clone(&peers.pulses().stirred));
+        drop((all, peers));
+        let mut looks = 1;
+        if is_at_rest {
+            // Each round is met, and one look in between, at which followers may notice a silent leader.
+            looks = (number + 1).next_multiple_of(cadence.left_out_max() + 1) - number;
+            let (used, written) = (pin!(stirred.notified()), pin!(log_written.changed()));
+            if deadline(&*clock, began + interval(near) * looks as u32, select(used, written)).await.is_ok() {
+                looks = looks.min(1 + (clock.now() - began).div_duration_f64(interval(near)) as u64);
             }
         }
-        join_all(heartbeats).await;
-        for node in pulses {
-            // Heartbeats of other groups are signs of life, too.
-            if peers.pulses().is_due(node, interval(near), clock.now()) {
-                let (env, peers) = (&peers.env, Arc::clone(&peers));
-                env.spawn(async move { pulse(&peers, node).await });
-            }
-        }
+        clock.sleep_until(began + interval(near) * looks as u32).await;
+        number += looks;
     }
 }
 
+/// Sends what is due for these replicas. Returns true if no node was due a sign of life.
+async fn look_at(peers: &Arc<Peers>, replicas: &[Arc<dyn Replica>], look: Look, near: Timing) -> bool {
+    let clock = peers.clock();
+    let (mut heartbeats, mut pulses) = (Vec::new(), BTreeSet::new());
+    for beat in replicas.iter().filter_map(|replica| replica.pace(clock.now(), look)) {
+        match beat {
+            Beat::Heartbeat(heartbeat) => heartbeats.push(heartbeat),
+            Beat::Pulse(nodes) => pulses.extend(nodes),
+        }
+    }
+    join_all(heartbeats).await;
+    // Heartbeats of other groups are signs of life, too.
+    pulses.retain(|node| peers.pulses().is_due(*node, interval(near), clock.now()));
+    for node in &pulses {
+        if let Some(step) = peers.pulses().offer(*node, clock.now()) {
+            peers.env.spawn(pulse(Arc::clone(peers), *node, step));
+        }
+    }
+    pulses.is_empty()
+}
+
 /// Sends a sign of life. If it does not arrive, the next one may.
-async fn pulse(peers: &Peers, to: NodeId) {
+async fn pulse(peers: Arc<Peers>, to: NodeId, step: PulseStep) {
     let until = peers.clock().now() + peers.timeout(to);
-    drop(deadline(&**peers.clock(), until, peers.heartbeats(to, Vec::new())).await);
+    match step {
+        PulseStep::Call => drop(deadline(&**peers.clock(), until, peers.heartbeats(to, Vec::new())).await),
+        PulseStep::Open(pulses) => peers.stream_pulses(to, pulses).await,
+    }
 }
 
 impl<M: Machine> Group<M> {
+    /// Wakes a leader, and keeps it from becoming dormant.
+    pub(crate) fn note_use(&self) {
+        if !self.pace().was_used.swap(true, Ordering::Relaxed) {
+            self.peers().pulses().stirred.notify_one();
+        }
+    }
+
     /// True if this follower hears its leader, or the leader's node.
     pub fn hears_leader(&self, now: Instant) -> bool {
         let run = self.run();
         let leader = self.leader_contact(&run.raft.metrics().borrow_watched());
-        leader.is_some_and(|(_, contact)| self.pace().is_led(now, run.timing, contact))
+        leader.is_some_and(|(_, contact)| {
+            self.pace().is_led(now, Cadence::of_follower(self.peers(), run.timing), contact)
+        })
     }
 
     /// Returns the node of the leader that this replica follows, and its last signs of life.
     fn leader_contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<(NodeId, LeaderContact)> {
         let node = metrics.membership_config.membership().get_node(&metrics.current_leader?)?.node;
         let replica = metrics.last_leader_contact.and_then(|at| self.env().clock.now().checked_sub(at.elapsed()));
-        Some((node, LeaderContact { replica, node: self.peers().pulses().heard(node), last: metrics.last_log_index }))
+        // A node that only follows the catalogue gets no signs of life after an entry.
+        let own = self.spec().replica.0;
+        let is_told = self.spec().group != GroupId::META
+            || metrics.membership_config.membership().voter_ids().any(|voter| voter == own);
+        let last = metrics.last_log_index.filter(|_| is_told);
+        Some((node, LeaderContact { replica, node: self.peers().pulses().heard(node), last }))
     }
 
     /// Records that this leader hands over, and so must not stand in the way of an election.
@@ -297,7 +344,7 @@ impl<M: Machine> Group<M> {
     /// True if this is a quiet leader that is not handing over, and a majority has answered its last heartbeat.
     pub(crate) fn leads_quietly(&self) -> bool {
         let status = self.status();
-        let patience = Duration::from_millis(SPARSE_MS + self.run().timing.heartbeat_ms);
+        let patience = Cadence::of_leader(self.peers(), self.run().timing).answered_within();
         let is_handing_over = self.pace().state.lock().handed_over == Some(status.term);
         self.pace().is_quiet() && !is_handing_over && status.majority.is_some_and(|since| since < patience)
     }
@@ -309,22 +356,27 @@ impl<M: Machine> Group<M> {
             let metrics = run.raft.metrics();
             let metrics = metrics.borrow_watched();
             if metrics.state == ServerState::Leader {
-                let need = self.pace().need_of_leader(now, look, run.timing, metrics.last_log_index, || {
+                let membership = metrics.membership_config.membership();
+                let last = metrics.last_log_index.filter(|_| membership.nodes().nth(BEATING_MEMBERS_MAX).is_none());
+                let cadence = Cadence::of_leader(self.peers(), run.timing);
+                let need = self.pace().need_of_leader(now, look, cadence, last, || {
                     let own = self.spec().replica.0;
-                    let others = metrics.membership_config.membership().nodes().filter(|(replica, _)| **replica != own);
+                    let others = membership.nodes().filter(|(replica, _)| **replica != own);
                     followers = others.map(|(_, member)| member.node).collect();
                     self.peers().pulses().are_taken_by(&followers)
                 });
-                if !self.pace().is_dormant(now) {
+                let is_dormant = self.pace().is_dormant(now);
+                self.pace().rests.store(is_dormant && need != Need::Timers, Ordering::Relaxed);
+                if !is_dormant {
                     // Learners elect nobody, and the catalogue has one on almost every node.
-                    let membership = metrics.membership_config.membership();
                     let voters = membership.voter_ids().filter_map(|id| Some(membership.get_node(&id)?.node));
                     self.peers().pulses().keep_awake(voters, now + Duration::from_millis(run.timing.election_ms_max));
                 }
                 (need, true, None)
             } else {
                 let (leader, contact) = self.leader_contact(&metrics).unzip();
-                (self.pace().need_of_follower(now, run.timing, contact), false, leader)
+                let cadence = Cadence::of_follower(self.peers(), run.timing);
+                (self.pace().need_of_follower(now, cadence, contact), false, leader)
             }
         };
         if leads && need == Need::Timers {
@@ -372,8 +424,8 @@ mod tests {
 
     fn leads(looks: usize, is_vouched: bool) -> Vec<Need> {
         needs(looks, |pace, now, number| {
-            let look = Look::of(number as u64, Timing::default());
-            pace.need_of_leader(now, look, Timing::default(), Some(number.min(10) as u64), || is_vouched)
+            let look = Look::of(number as u64, Cadence::default());
+            pace.need_of_leader(now, look, Cadence::default(), Some(number.min(10) as u64), || is_vouched)
         })
     }
 
@@ -392,19 +444,11 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_dormant_without_entries_and_reads() {
+    fn a_leader_is_dormant_unless_it_is_used() {
         let (pace, start) = (Pace::default(), SimHost::new("n1", &Rng::from_seed(1)).env_inline().clock.now());
-        let is_dormant = |times, last| {
-            let now = start + DORMANT_AFTER * times;
-            pace.need_of_leader(now, Look::Beat, Timing::default(), Some(last), || true);
-            pace.is_dormant(now)
-        };
-        assert_eq!(
-            [is_dormant(0, 1), is_dormant(1, 1), is_dormant(2, 2), is_dormant(3, 2)],
-            [false, true, false, true]
-        );
-        pace.note_read();
-        assert_eq!([is_dormant(4, 2), is_dormant(5, 2)], [false, true]);
+        assert!(pace.is_dormant(start));
+        pace.was_used.store(true, Ordering::Relaxed);
+        assert_eq!([0, 1, 2].map(|halves| pace.is_dormant(start + DORMANT_AFTER / 2 * halves)), [false, false, true]);
     }
 
     #[test]
@@ -416,7 +460,7 @@ mod tests {
                     (contact.replica, contact.node) = (Some(now), Some(HeardCall { at: now, is_dormant: true }));
                     contact.last = has_entry.then_some(number as u64);
                 }
-                pace.need_of_follower(now, Timing::default(), Some(contact))
+                pace.need_of_follower(now, Cadence::default(), Some(contact))
             }))
         };
         assert_eq!([true, false].map(looks_until_election), [10, 21]);
@@ -429,7 +473,7 @@ mod tests {
         needs(24, |pace, now, number| {
             contact.replica.get_or_insert(now);
             contact.node = if number <= pulses { Some(HeardCall { at: now, is_dormant: false }) } else { contact.node };
-            pace.need_of_follower(now, Timing::default(), Some(contact))
+            pace.need_of_follower(now, Cadence::default(), Some(contact))
         })
     }
 
@@ -445,7 +489,7 @@ mod tests {
         assert_eq!((waits(&follows(0)), waits(&follows(4))), (9, 13), "the lease, and one more heartbeat");
         assert_eq!(waits(&follows(23)), 19, "the node goes on without the leader");
         let remembered = Some(LeaderContact { replica: None, node: None, last: None });
-        assert_eq!(waits(&needs(24, |pace, now, _| pace.need_of_follower(now, Timing::default(), remembered))), 7);
+        assert_eq!(waits(&needs(24, |pace, now, _| pace.need_of_follower(now, Cadence::default(), remembered))), 7);
     }
 
     #[test]
@@ -454,7 +498,7 @@ mod tests {
         let all = needs(8, |pace, now, number| {
             let heard = if number < 2 { now } else { now + stall };
             let contact = LeaderContact { replica: Some(heard), node: None, last: None };
-            pace.need_of_follower(now + stall, Timing::default(), Some(contact))
+            pace.need_of_follower(now + stall, Cadence::default(), Some(contact))
         });
         assert_eq!(all, [Need::Nothing; 8]);
     }

@@ -17,6 +17,10 @@ use crate::service::ReplicaMap;
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A neighbour that answers is probed at every check in a small cluster, and one check later for so many more nodes.
+const NODES_PER_CHECK: usize = 8;
+/// Most checks from one probe to the next. Readings of clocks must not run out, and a connection needs no pings then.
+const PROBE_CHECKS_MAX: usize = 4;
 /// Number of checks for which a leader lets the others change first.
 const LEADER_AFTER: u32 = 3;
 /// Number of checks after which shorter timeouts are trusted to be long enough.
@@ -30,14 +34,16 @@ pub(crate) async fn adjust(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>
     loop {
         let (Some(peers), Some(replicas)) = (peers.upgrade(), replicas.upgrade()) else { return };
         peers.set_neighbours(neighbours::of(&peers, &replicas.read()).as_ref());
-        peers.measure().await;
+        let probe_checks = (peers.count() / NODES_PER_CHECK).clamp(1, PROBE_CHECKS_MAX) as u32;
+        peers.measure(CHECK_INTERVAL * probe_checks).await;
         log_changes(&mut reachability, &peers);
         let all = replicas.read().clone();
         since.retain(|group, _| all.contains_key(group));
         let mut changes = Vec::new();
         for (group, replica) in all {
-            let farthest = farthest(&peers, replica.voters());
-            let Some(change) = farthest.and_then(|farthest| change(replica.timing(), near, farthest)) else {
+            // All nodes follow the catalogue, and only its voters go by timeouts.
+            let voters = Some(replica.voters()).filter(|nodes| group != GroupId::META || nodes.contains(&peers.node()));
+            let Some(change) = voters.and_then(|voters| wanted_change(&peers, &voters, replica.timing(), near)) else {
                 since.remove(&group);
                 continue;
             };
@@ -46,7 +52,8 @@ pub(crate) async fn adjust(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>
             let after = match change {
                 Change::Longer(_) if replica.leads() => LEADER_AFTER,
                 Change::Longer(_) => 1,
-                Change::Shorter(_) => SHORTER_AFTER,
+                // The groups of a large cluster take turns, or their restarts would be the next overload.
+                Change::Shorter(_) => SHORTER_AFTER + group.0 % SHORTER_AFTER * (probe_checks - 1),
             };
             if *looks >= after {
                 since.remove(&group);
@@ -59,6 +66,15 @@ pub(crate) async fn adjust(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>
         drop((peers, replicas));
         clock.sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Returns the change that the timeouts of a replica with these voters need. Busy machines answer some probes quickly
+/// and others late, so timeouts are not shortened while that would be too short for any.
+fn wanted_change(peers: &Peers, voters: &[NodeId], now: Timing, near: Timing) -> Option<Change> {
+    let change = change(now, near, farthest(peers, voters.iter().copied())?)?;
+    let Change::Shorter(shorter) = change else { return Some(change) };
+    let mut round_trips = voters.iter().filter_map(|node| peers.last_round_trip(*node));
+    round_trips.all(|took| took < Duration::from_millis(shorter.heartbeat_ms)).then_some(change)
 }
 
 /// Returns the longest of the known round trips to these nodes.
@@ -92,6 +108,8 @@ enum Change {
 fn change(now: Timing, near: Timing, farthest: Duration) -> Option<Change> {
     let right = near.stretched(farthest);
     match now.reaches(farthest) {
+        // A distance that keeps growing is load, and each restart adds to that. So the next one leaves room.
+        false if now != near => Some(Change::Longer(near.stretched(farthest * 3 / 2))),
         false => Some(Change::Longer(right)),
         true => (right.heartbeat_ms * 3 / 2 < now.heartbeat_ms).then_some(Change::Shorter(right)),
     }
@@ -110,7 +128,8 @@ mod tests {
         for nearly in [85, 100, 115] {
             assert_eq!(change(at(100), near, ms(nearly)), None, "{nearly} ms");
         }
-        assert_eq!(change(at(100), near, ms(150)), Some(Change::Longer(at(150))));
+        assert_eq!(change(at(100), near, ms(150)), Some(Change::Longer(at(225))));
+        assert_eq!(change(at(225), near, ms(150)), None);
         assert_eq!(change(at(240), near, ms(1)), Some(Change::Shorter(near)));
     }
 }

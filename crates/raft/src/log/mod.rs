@@ -162,6 +162,11 @@ impl Log {
         self.shared.figures()
     }
 
+    /// Returns the start of the last group commit, with a notification for each.
+    pub(crate) fn written(&self) -> watch::Receiver<Option<Instant>> {
+        self.shared.written()
+    }
+
     /// Returns the size of all segment files in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.shared.bytes()

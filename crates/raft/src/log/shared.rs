@@ -59,6 +59,8 @@ pub(super) struct SharedLog {
     full: watch::Sender<bool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     commits: Mutex<Commits>,
+    /// Start of the last group commit.
+    written: watch::Sender<Option<Instant>>,
 }
 
 /// Group commits: those that are done, and the one that is being written.
@@ -111,6 +113,7 @@ impl SharedLog {
             full: watch::Sender::new(false),
             tasks: Mutex::new(Vec::new()),
             commits: Mutex::default(),
+            written: watch::Sender::new(None),
         }
     }
 
@@ -121,6 +124,11 @@ impl SharedLog {
     /// Notes that a group commit is being written.
     pub(super) fn begin_commit(&self, now: Instant) {
         self.commits.lock().since = Some(now);
+        self.written.send_replace(Some(now));
+    }
+
+    pub(super) fn written(&self) -> watch::Receiver<Option<Instant>> {
+        self.written.subscribe()
     }
 
     /// Returns the time for which the present group commit has been written; zero if there is none.
