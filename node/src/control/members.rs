@@ -171,7 +171,7 @@ async fn set_voters(
     seen: &MembershipId,
     moving: Option<&Move>,
 ) -> Result<(), String> {
-    let began = meta.env.clock.now();
+    let (began, term) = (meta.env.clock.now(), group.status().term);
     // An old catalogue could undo a change that was made since.
     let newest = meta.newest_catalogue().await.ok_or("the newest catalogue is not known yet")?;
     let shard = ShardId(group.spec().group.0);
@@ -184,6 +184,10 @@ async fn set_voters(
     // The new voters were ready before that wait.
     if meta.env.clock.now() > began + LACKS_MAX && !new_voters_keep_up(&meta.process, group, &wanted.voters).await {
         return Err("a new replica has fallen behind".into());
+    }
+    // After an election, a leader knows nothing of how far its followers are.
+    if group.status().term != term {
+        return Err("there was an election".into());
     }
     let by = meta.env.clock.now() + STEP_MAX;
     group.set_voters(&wanted.voters, Others::Leave, seen, by).await.map_err(|error| error.to_string())
