@@ -22,6 +22,8 @@ use self::nodes::Nodes;
 
 /// The verdict on a healthy cluster. Scripts compare with it.
 const HEALTHY: &str = "healthy: every copy is there";
+/// Most groups, or ranges of them, that a list names.
+const NAMED_RUNS_MAX: usize = 20;
 
 /// Health of a cluster.
 #[derive(Clone, Debug)]
@@ -221,16 +223,22 @@ pub fn similar_locations<'a>(nodes: impl IntoIterator<Item = &'a v1::Node>) -> V
     similar.collect()
 }
 
-/// Lists groups for people. Three or more shards that follow each other are shortened, as in `g0, s1 to s8`.
+/// Lists groups for people. Three or more shards that follow each other are shortened, as in `g0, s1 to s8`. A long
+/// list ends with the number of the others.
 #[doc(hidden)]
 pub fn group_names(groups: impl IntoIterator<Item = GroupId>) -> String {
     let ids = Vec::from_iter(BTreeSet::from_iter(groups));
-    let runs = ids.chunk_by(|a, b| *a != GroupId::META && a.0 + 1 == b.0).map(|run| match run {
+    let mut runs = ids.chunk_by(|a, b| *a != GroupId::META && a.0 + 1 == b.0);
+    let named = runs.by_ref().take(NAMED_RUNS_MAX).map(|run| match run {
         [only] if *only == GroupId::META => only.to_string(),
         [first, _, .., last] => format!("{} to {}", ShardId(first.0), ShardId(last.0)),
         few => few.iter().map(|id| ShardId(id.0).to_string()).collect::<Vec<_>>().join(", "),
     });
-    runs.collect::<Vec<_>>().join(", ")
+    let named = named.collect::<Vec<_>>().join(", ");
+    match runs.flatten().count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
 }
 
 /// Joins items as in `n1, n2 and n3`.

@@ -13,6 +13,7 @@ mod remove;
 pub(crate) mod status;
 mod upgrade;
 
+use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use meridian_proto::v1;
@@ -80,6 +81,7 @@ would wait for a quorum. The exit code is 6 if something would stop.
 
 Examples:
   meridian cluster status
+  meridian cluster status --brief
   meridian cluster status --json
   meridian cluster status --watch
   meridian cluster status --without region=eu")]
@@ -90,6 +92,12 @@ struct StatusArgs {
     /// Refresh every two seconds until interrupted
     #[arg(long)]
     watch: bool,
+    /// Totals by region and placement, and only the replicas in trouble [default in a terminal, above 200 replicas]
+    #[arg(long, conflicts_with_all = ["all", "json", "without"])]
+    brief: bool,
+    /// A row for every replica, however many there are
+    #[arg(long)]
+    all: bool,
     /// One JSON object
     #[arg(long)]
     json: bool,
@@ -136,7 +144,13 @@ async fn show_status(status: &Status, args: &StatusArgs, server: &Server) -> Res
     let moving =
         if status.is_served() { moves::lines_under_way(server).await.unwrap_or_default() } else { String::new() };
     output::say(&format!("{}\n{moving}", status.headline()));
-    output::print(if args.json { status.json() } else { status.table() })?;
+    // Scripts get the same rows at any size.
+    let is_brief = args.brief || !args.all && status.is_large() && io::stdout().is_terminal();
+    output::print(match () {
+        () if args.json => status.json(),
+        () if is_brief => status.brief(),
+        () => status.table(),
+    })?;
     output::say(&status.summary());
     if status.is_served() && !status.lacks_cold_rows() { Ok(()) } else { Err(CliError::Unavailable) }
 }

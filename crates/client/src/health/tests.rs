@@ -199,3 +199,9 @@ fn a_stalled_resize_is_named_and_is_no_outage() {
     status.placements.clear();
     assert_says(&without(status, &[1, 2], Code::Unreachable), "the resize of placement default waits for g0");
 }
+
+#[test]
+fn a_long_list_of_groups_ends_with_the_number_of_the_others() {
+    let names = group_names((1..=40).step_by(2).chain(100..200).map(GroupId));
+    assert!(names.starts_with("s1, s3, ") && names.ends_with(", s39 and 100 more"), "{names}");
+}

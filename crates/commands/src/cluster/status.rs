@@ -1,6 +1,7 @@
 //! Shows the state of a cluster to operators: one row per replica, each complete in itself. Pure. It shows only what
 //! nodes report, and never guesses the state of a node that does not answer.
 
+mod brief; // totals in place of replicas
 pub(crate) mod without; // the cluster without some of its nodes
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,10 @@ use crate::terminal::table::{self, number, text};
 
 /// Most nodes whose round trips are listed pair by pair. Those of more nodes are listed by region.
 const PAIRED_NODES_MAX: usize = 6;
+/// Most pairs of regions whose round trips are listed: those of ten regions. Of more, the longest are.
+const REGION_PAIRS_MAX: usize = 55;
+/// Most nodes or groups of which the summary says the same one by one.
+const LINES_MAX: usize = 10;
 
 /// The state of a cluster, as a router has reported it.
 #[derive(Debug)]
@@ -40,6 +45,26 @@ fn names<'a>(groups: impl Iterator<Item = &'a GroupRecord>) -> String {
     group_names(groups.map(|group| group.number))
 }
 
+/// Renders results of [`Status::row`].
+fn replica_table(rows: impl Iterator<Item = Vec<String>>) -> String {
+    let headings = [
+        text("shard"),
+        text("node"),
+        text("region"),
+        text("address"),
+        text("role"),
+        number("term"),
+        number("last"),
+        number("committed"),
+        number("applied"),
+        number("lag"),
+        number("series"),
+        number("points"),
+        number("quorum"),
+    ];
+    table::render(&headings, rows)
+}
+
 impl Status {
     /// The shards: all groups but the one that holds the catalogue.
     pub(crate) fn shards(&self) -> impl Iterator<Item = &GroupRecord> {
@@ -53,21 +78,6 @@ impl Status {
 
     /// Renders one row per replica, and one for each node without replicas.
     pub(crate) fn table(&self) -> String {
-        let headings = [
-            text("shard"),
-            text("node"),
-            text("region"),
-            text("address"),
-            text("role"),
-            number("term"),
-            number("last"),
-            number("committed"),
-            number("applied"),
-            number("lag"),
-            number("series"),
-            number("points"),
-            number("quorum"),
-        ];
         let replicas =
             self.record.groups.iter().flat_map(|group| group.replicas.iter().map(|r| self.row(&group.id, r)));
         let holds_nothing =
@@ -76,7 +86,7 @@ impl Status {
             let role = if node.reachable { "-" } else { "unreachable" };
             self.row("-", &ReplicaRecord { node: node.id.clone(), role: role.into(), ..ReplicaRecord::default() })
         });
-        table::render(&headings, replicas.chain(idle))
+        replica_table(replicas.chain(idle))
     }
 
     fn row(&self, group: &str, replica: &ReplicaRecord) -> Vec<String> {
@@ -229,9 +239,13 @@ impl Status {
         summary += &self.versions();
         summary += &self.distances();
         summary += &super::clocks::describe_jump(self.reply.nodes.iter().filter_map(|node| node.clock.as_ref()));
-        for node in self.record.nodes.iter().filter(|node| !node.reachable) {
+        let mut unreachable = self.record.nodes.iter().filter(|node| !node.reachable);
+        for node in unreachable.by_ref().take(LINES_MAX) {
             let why = node.error.as_deref().unwrap_or("no reason is known");
             summary += &format!("{} at {} is unreachable: {why}\n", node.id, node.address);
+        }
+        if let more @ 1.. = unreachable.count() {
+            summary += &format!("and {}: --json has each reason\n", counted(more as u64, "more unreachable node"));
         }
         for node in self.record.nodes.iter().filter(|node| node.departure == Some("leaves")) {
             let replicas = counted(self.replicas_on(&node.id) as u64, "replica");
@@ -242,8 +256,11 @@ impl Status {
         }
         summary += &self.resizes();
         summary.extend(self.record.cold.iter().map(|cold| crate::cold::summary(cold) + "\n"));
-        for group in self.record.groups.iter().filter(|group| group.leader.is_none()) {
-            summary += &format!("{} has no reachable leader\n", group.id);
+        match &self.record.groups.iter().filter(|group| group.leader.is_none()).collect::<Vec<_>>()[..] {
+            many if many.len() > LINES_MAX => {
+                summary += &format!("{} have no reachable leader\n", names(many.iter().copied()));
+            }
+            few => summary.extend(few.iter().map(|group| format!("{} has no reachable leader\n", group.id))),
         }
         summary + &self.warnings()
     }
@@ -260,10 +277,14 @@ impl Status {
             let version = if node.reachable { node.version.as_deref().unwrap_or("0.1") } else { "unknown" };
             running.entry(version).or_default().push(&node.id);
         }
+        let nodes_of = |nodes: &[&str]| match nodes.len() {
+            ..=LINES_MAX => nodes.join(", "),
+            many => counted(many as u64, "node"),
+        };
         let running: Vec<String> = match running.len() {
             _ if self.record.nodes.iter().all(|node| !node.reachable) => return String::new(),
             1 => running.keys().map(|version| format!("all nodes run {version}")).collect(),
-            _ => running.iter().map(|(version, nodes)| format!("{version} on {}", nodes.join(", "))).collect(),
+            _ => running.iter().map(|(version, nodes)| format!("{version} on {}", nodes_of(nodes))).collect(),
         };
         format!("versions: {}; cluster version {}\n", running.join(", "), self.record.writes)
     }
@@ -277,6 +298,7 @@ impl Status {
                 Some((node, other, *ms))
             })
         });
+        let mut title = "round trips";
         let pairs: Vec<String> = if self.record.nodes.len() <= PAIRED_NODES_MAX {
             pairs.map(|(node, other, ms)| format!("{} {} {ms:.1} ms", node.id, other.id)).collect()
         } else {
@@ -284,9 +306,15 @@ impl Status {
             for (NodeRecord { region: a, .. }, NodeRecord { region: b, .. }, ms) in pairs {
                 longest.entry((a.min(b), a.max(b))).and_modify(|most| *most = most.max(ms)).or_insert(ms);
             }
+            let mut longest = Vec::from_iter(longest);
+            if longest.len() > REGION_PAIRS_MAX {
+                longest.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+                longest.truncate(LINES_MAX);
+                title = "longest round trips";
+            }
             longest.iter().map(|((a, b), ms)| format!("{a} {b} up to {ms:.1} ms")).collect()
         };
-        if pairs.is_empty() { String::new() } else { format!("round trips: {}\n", pairs.join(", ")) }
+        if pairs.is_empty() { String::new() } else { format!("{title}: {}\n", pairs.join(", ")) }
     }
 }
 

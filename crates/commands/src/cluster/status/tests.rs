@@ -90,13 +90,34 @@ fn a_cluster_in_trouble_is_shown_as_it_is() {
 }
 
 #[test]
+fn the_brief_form_has_totals_and_the_replicas_in_trouble() {
+    assert_eq!(Status::from(cluster()).brief(), include_str!("../../../testdata/status_brief.txt"));
+}
+
+#[test]
+fn the_brief_form_of_hundreds_of_lost_shards_fits_on_a_screen() {
+    let nodes = (1..=150).map(|id| node_at(id, &format!("r{}", id % 7), "refused", vec![])).collect();
+    let shard = |id: u32| {
+        let replicas = (id..id + 3).map(|number| v1::Replica { id: number.into(), node: number % 150 + 1 }).collect();
+        v1::Shard { id, replicas, ..v1::Shard::default() }
+    };
+    let status = Status::from(v1::ClusterStatusReply { nodes, shards: (1..=896).map(shard).collect(), ..cluster() });
+    let shown = status.brief() + &status.summary();
+    assert!(status.is_large() && shown.lines().count() <= 50, "{shown}");
+    assert!(shown.contains("s1 to s896 have no reachable leader\n"), "{shown}");
+    assert!(shown.contains("and 140 more unreachable nodes"), "{shown}");
+}
+
+#[test]
 fn a_silent_node_is_not_said_to_run_the_release_of_the_others() {
     let mut reply = cluster();
     reply.nodes.remove(1);
     let summary = Status::from(reply.clone()).summary();
     assert!(summary.contains("versions: 0.2.0 on n1, n4, unknown on n3;"), "{summary}");
     reply.nodes.remove(1);
-    assert!(Status::from(reply).summary().contains("versions: all nodes run 0.2.0;"));
+    assert!(Status::from(reply.clone()).summary().contains("versions: all nodes run 0.2.0;"));
+    reply.nodes.extend((10..40).map(|id| node_at(id, "a", "refused", vec![])));
+    assert!(Status::from(reply).summary().contains("versions: 0.2.0 on n1, n4, unknown on 30 nodes;"));
 }
 
 #[test]
