@@ -4,8 +4,8 @@ import { pageHeading, tile } from "./cards.js";
 import { shardGrid } from "./cluster/grid.js";
 import { HealthBanner } from "./cluster/health.js";
 import { movesCard } from "./cluster/moves.js";
-import { nodesCard } from "./cluster/nodes.js";
-import { largest, leastSeries, sum } from "./cluster/status.js";
+import { nodeCards } from "./cluster/nodes.js";
+import { isLarge, largest, leastSeries, sum } from "./cluster/status.js";
 import { element, update } from "./dom.js";
 import { counted, formatCount, formatSize } from "./format.js";
 import { Poll } from "./poll.js";
@@ -38,17 +38,18 @@ export function mount(root, parameters, signal) {
  * @returns {import("./dom.js").Child[]}
  */
 function sections(status, parameters) {
-  const isNodeDown = status.nodes.some((node) => !node.reachable);
+  const areNodesFirst = isLarge(status) || status.nodes.some((node) => !node.reachable);
+  const nodes = nodeCards(status, parameters);
   const isMoving = status.moves?.some((move) => !move.ended);
   const identity = `Cluster ${status.cluster} · map version ${status.map_version} · cluster version ${status.writes}`;
   return [
     ...status.resizes.map(resizeNotice),
     totals(status),
     status.cold && coldNotice(status.cold),
-    isNodeDown && nodesCard(status),
+    ...(areNodesFirst ? nodes : []),
     isMoving && movesCard(status.moves),
     shardGrid(status, parameters),
-    !isNodeDown && nodesCard(status),
+    ...(areNodesFirst ? [] : nodes),
     !isMoving && movesCard(status.moves),
     element("p", { class: "muted" }, identity),
   ];

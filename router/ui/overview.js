@@ -33,6 +33,7 @@ const REFRESH_MS = 5000;
 const SHOWN_STEPS_MIN = 60;
 /** A tile shows the newest value within so many steps. */
 const RECENT_STEPS = 3;
+const NODE_LINES_MAX = 10;
 
 /** @type {Record<string, (load: LoadOverview) => PanelData>} */
 const PANELS = {
@@ -132,7 +133,11 @@ class LoadPanel {
  */
 function sizePanel(lines) {
   const isLarge = lines.some(([, values]) => values.some((bytes) => (bytes ?? 0) >= 2 ** 30));
-  return { unit: isLarge ? "GiB" : "MiB", factor: isLarge ? 2 ** -30 : 2 ** -20, lines: Object.fromEntries(lines) };
+  const [unit, factor] = isLarge ? ["GiB", 2 ** -30] : ["MiB", 2 ** -20];
+  if (lines.length <= NODE_LINES_MAX) return { unit, factor, lines: Object.fromEntries(lines) };
+  const highest = lines.toSorted(([, a], [, b]) => (recent(b) ?? 0) - (recent(a) ?? 0)).slice(0, NODE_LINES_MAX);
+  const chosen = Object.fromEntries(lines.filter((line) => highest.includes(line)));
+  return { unit: `${unit}, the highest ${NODE_LINES_MAX} of ${lines.length} nodes`, factor, lines: chosen };
 }
 
 /**

@@ -124,6 +124,23 @@ test("of 1,024 shards the broken one is first, and the keyboard reaches the othe
   await page.getByText("51 to 100 of 1,024").waitFor();
 });
 
+test("150 nodes are summed up by region, and a shard lists its replicas", async (context) => {
+  const harness = await start(context, { flags: ["--shards=1"] });
+  const json = await (await harness.fetch("api/status")).json();
+  const node = (_, at) => ({ ...json.nodes[0], id: `n${at + 1}`, region: `city ${at % 7}`, reachable: at !== 9 });
+  json.nodes = Array.from({ length: 150 }, node);
+  const page = await harness.newPage();
+  await page.route("**/api/status", (route) => route.fulfill({ json }));
+  await page.goto(`${harness.url}ui/#/cluster`);
+  assert.match(await rows(page, "Regions").first().innerText(), /^city 2\s+1 down\s+22/);
+  assert.match((await rows(page, "Nodes").allInnerTexts()).join("|"), /^n10\s+unreachable[^|]+$/);
+  assert.match(await rows(page, "Shards").last().innerText(), /n1\s+city 0.+n2\s+city 1.+n3\s+city 2/s);
+  await page.getByRole("link", { name: "city 6" }).click();
+  await page.getByText("In region city 6").waitFor();
+  assert.equal(await rows(page, "Nodes").count(), 21);
+  await assertAccessible(page);
+});
+
 test("old and new shards show their times and readers, and their series are not added up", async (context) => {
   const harness = await start(context, { flags: ["--shards=1"] });
   const json = await (await harness.fetch("api/status")).json();

@@ -1,9 +1,9 @@
-// The grid of shards against nodes. The shards in the worst state come first.
+// The grid of shards against nodes, or their list in a large cluster. The shards in the worst state come first.
 
-import { card, paginate } from "../cards.js";
+import { card, paginate, table } from "../cards.js";
 import { badge, element } from "../dom.js";
 import { formatCount, formatSecond } from "../format.js";
-import { CATALOGUE, largest } from "./status.js";
+import { CATALOGUE, isLarge, largest } from "./status.js";
 
 /** @import { ClusterStatus, GroupStatus, NodeStatus, ReplicaMove } from "./status.js" */
 /** @typedef {{group: GroupStatus, moves: ReplicaMove[], state: keyof typeof STATE_TONES}} GridRow */
@@ -47,6 +47,7 @@ export function shardGrid(status, parameters) {
   const nodes = [...regions.values()].flat();
   const { rows, footer } = paginate(worstFirst(status), "#/cluster", parameters);
   const isDense = nodes.length * WORDED_NODE_PX > innerWidth;
+  if (isLarge(status)) return card("Shards", null, shardList(rows, nodes), footer);
   const grid = element(
     "table",
     { class: isDense ? "shard-grid dense" : "shard-grid" },
@@ -60,6 +61,33 @@ export function shardGrid(status, parameters) {
   const roles = new Set(rows.flatMap(({ group }) => group.replicas.map((replica) => roleOf(group, replica))));
   const legend = isDense && element("p", { class: "row" }, [...roles].sort().map(roleMark));
   return card("Shards", legend, grid, footer);
+}
+
+/**
+ * @param {GridRow[]} rows
+ * @param {NodeStatus[]} nodes
+ * @returns {HTMLElement}
+ */
+function shardList(rows, nodes) {
+  const regions = new Map(nodes.map((node) => [node.id, node.region]));
+  const replicasOf = (/** @type {GridRow} */ row) => {
+    const { id, voters, replicas } = row.group;
+    // All other nodes follow the catalogue.
+    const holders = id === CATALOGUE ? voters : [...new Set(replicas.map((replica) => replica.node))];
+    const listed = holders.map((node) =>
+      element("li", {}, node, element("small", { class: "muted" }, regions.get(node)), replicaMarks(row, node)),
+    );
+    return element("ul", { class: "replica-list" }, listed);
+  };
+  /** @type {import("../cards.js").TableColumn<GridRow>[]} */
+  const columns = [
+    { title: "Shard", cell: ({ group }) => group.id },
+    { title: "State", cell: ({ state }) => badge(STATE_TONES[state], state) },
+    { title: "Replicas", cell: replicasOf },
+    { title: "Placement", cell: ({ group }) => [group.placement, timeRange(group)] },
+    { title: "Series", kind: "number", cell: ({ group }) => seriesOf(group) },
+  ];
+  return table(columns, rows, ({ group }) => group.id);
 }
 
 /**
@@ -125,16 +153,24 @@ function heading(regions, nodes) {
  */
 function shardRow(row, nodes) {
   const { group, state } = row;
-  const series = group.id === CATALOGUE ? null : largest(group, "series");
   return element(
     "tr",
     {},
     element("th", { scope: "row" }, group.id),
     element("td", {}, badge(STATE_TONES[state], state)),
-    nodes.map((node) => replicaCell(row, node.id)),
+    nodes.map((node) => element("td", { class: "replica" }, replicaMarks(row, node.id))),
     element("td", { class: "muted" }, group.placement, timeRange(group)),
-    element("td", { class: "number" }, series === null ? "–" : formatCount(series)),
+    element("td", { class: "number" }, seriesOf(group)),
   );
+}
+
+/**
+ * @param {GroupStatus} group
+ * @returns {string}
+ */
+function seriesOf(group) {
+  const series = group.id === CATALOGUE ? null : largest(group, "series");
+  return series === null ? "–" : formatCount(series);
 }
 
 /**
@@ -151,18 +187,16 @@ function timeRange({ epoch }) {
 /**
  * @param {GridRow} row
  * @param {string} node
- * @returns {HTMLElement}
+ * @returns {import("../dom.js").Child[]}
  */
-function replicaCell({ group, moves }, node) {
+function replicaMarks({ group, moves }, node) {
   const replica = group.replicas.findLast((replica) => replica.node === node);
-  return element(
-    "td",
-    { class: "replica" },
+  return [
     replica && roleMark(roleOf(group, replica)),
     moves.some((move) => move.from === node) && badge("", "leaving"),
     moves.some((move) => move.to === node) && badge("", "arriving"),
     replica?.lag ? element("small", { class: "muted" }, `lag ${formatCount(replica.lag)}`) : null,
-  );
+  ];
 }
 
 /**

@@ -67,6 +67,7 @@
 
 /** Id of the group that replicates the catalogue. All other groups are shards. */
 export const CATALOGUE = "g0";
+const SHOWN_NODES_MAX = 24;
 
 /**
  * Returns the largest value among the replicas of a group.
@@ -99,4 +100,12 @@ export function leastSeries(shards) {
  */
 export function sum(values) {
   return values.filter((value) => value !== null).reduce((total, value) => total + value, 0);
+}
+
+/**
+ * @param {ClusterStatus} status
+ * @returns {boolean} True if a column or a row for each node is more than people read.
+ */
+export function isLarge(status) {
+  return status.nodes.length > SHOWN_NODES_MAX;
 }
