@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
+use futures::future::try_join_all;
 use meridian_env::sim::{SimHost, SimTls, seed_ambient};
 use meridian_env::{Env, Rng};
 use meridian_trial::TrialError;
@@ -22,7 +24,7 @@ use meridian_types::Timestamp;
 
 pub(crate) use self::actions::ClusterHandle;
 pub(crate) use self::faults::{HostFault, StoredFile};
-use self::host::Host;
+use self::host::{Host, ServerProcess};
 pub(crate) use self::host::{HostState, Program};
 use self::links::{LATENCY_MIN, Links};
 pub(crate) use self::power::HaltPolicy;
@@ -72,6 +74,8 @@ impl SimCluster {
             .min_message_latency(LATENCY_MIN)
             .max_message_latency(settings.latency_max)
             .tcp_capacity(65_536)
+            // turmoil never frees the port of a connection that was refused, and dozens of lost nodes refuse many.
+            .ephemeral_ports(10_000..=u16::MAX)
             .rng_seed(rng.child("network").u64())
             .build();
         let (hosts, links, release_draw, halted, handle, observer) = <_>::default();
@@ -101,12 +105,30 @@ impl SimCluster {
         self.add_host(parts, Program::Node(Box::new(config)), Timestamp::END);
     }
 
+    /// Starts named servers that share an address and its links, but no disk or clock. Their processes must always end
+    /// and start together.
+    pub(crate) fn add_machine(&mut self, machine: &str, servers: impl Iterator<Item = (String, Program)>) {
+        let mut starts = Vec::new();
+        for (name, program) in servers {
+            let parts = SimHost::new(machine, &self.rng.child(&name));
+            starts.push((self.list_host(&name, parts.clone(), program, Timestamp::END), parts));
+        }
+        self.sim.host(machine, move || {
+            try_join_all(starts.iter().map(|(process, parts)| process.start(parts))).map_ok(drop)
+        });
+    }
+
     fn add_host(&mut self, parts: SimHost, program: Program, expiry: Timestamp) {
         let name = parts.name().to_owned();
+        let process = self.list_host(&name, parts.clone(), program, expiry);
+        self.sim.host(name, move || process.start(&parts));
+    }
+
+    fn list_host(&mut self, name: &str, parts: SimHost, program: Program, expiry: Timestamp) -> Rc<ServerProcess> {
         let host = Host::new(self.hosts.len() as u32 + 1, parts, program, self.settings.has_tls.then_some(expiry));
-        let (process, parts) = (Rc::clone(&host.process), host.parts.clone());
-        self.sim.host(name.as_str(), move || process.start(&parts));
-        assert!(self.hosts.insert(name.clone(), host).is_none(), "there are two hosts called {name}");
+        let process = Rc::clone(&host.process);
+        assert!(self.hosts.insert(name.to_owned(), host).is_none(), "there are two hosts called {name}");
+        process
     }
 
     /// Runs `program` on a host of its own.

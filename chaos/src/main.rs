@@ -37,7 +37,7 @@ use meridian_types::Mutant;
 
 use crate::scenarios::shape::Shape;
 use crate::scenarios::{
-    backup, changes, churn, cold, combined, metrics, mistakes, random, regions, resize, secured, testbed,
+    backup, changes, churn, cold, combined, metrics, mistakes, random, regions, resize, secured, testbed, world,
 };
 
 /// Exit code if the judge itself has failed.
@@ -172,6 +172,14 @@ enum Command {
         #[arg(long, requires = "seed")]
         plain: bool,
     },
+    /// Run 300 nodes in 100 regions on several continents, and lose whole regions
+    World {
+        #[command(flatten)]
+        options: testbed::SeedOptions,
+        /// Regions, with three nodes each
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(5..=170), requires = "seed")]
+        regions: u8,
+    },
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -246,6 +254,9 @@ fn main() -> ExitCode {
         Command::Metrics(options) => options.run("metrics", metrics::play, &metrics::required()),
         Command::Combined { options, plain } => {
             options.with_tls().run("combined", async move |bed| combined::play(bed, plain).await, &combined::required())
+        }
+        Command::World { options, regions } => {
+            options.run("world", async move |bed| world::play(bed, regions.into()).await, &[])
         }
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),

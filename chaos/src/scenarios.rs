@@ -11,6 +11,7 @@ pub(crate) mod random; // clusters of any shape, under random faults
 pub(crate) mod regions; // bounded staleness, readers and sessions
 pub(crate) mod resize; // changes of the number of shards
 pub(crate) mod secured; // certificates and tokens
+pub(crate) mod world; // hundreds of nodes in many regions
 
 pub(crate) mod formation; // begins clusters
 mod pods; // series and their model, for churn, resizing and changes

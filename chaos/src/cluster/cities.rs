@@ -31,6 +31,15 @@ impl City {
         all
     }
 
+    pub(crate) fn count() -> usize {
+        table().cities.len()
+    }
+
+    /// Returns the city whose turn it is, if all take turns.
+    pub(crate) fn in_turn(turn: usize) -> Self {
+        Self(turn % Self::count())
+    }
+
     /// The city of this name, if the table has it.
     pub(crate) fn named(name: &str) -> Option<Self> {
         table().cities.iter().position(|city| city == name).map(Self)

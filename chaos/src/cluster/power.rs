@@ -59,7 +59,7 @@ impl SimCluster {
     pub(crate) fn kill(&mut self, name: &str) {
         if self.end_process(name, SimHost::kill) {
             self.hosts[name].process.is_killed.set(true);
-            self.sim.bounce(name);
+            self.sim.bounce(self.hosts[name].parts.name());
             tracing::info!(host = name, "killed");
         }
     }
@@ -85,7 +85,7 @@ impl SimCluster {
             host.restarts += 1;
             host.process.is_killed.set(false);
             self.draw_release(name);
-            self.sim.bounce(name);
+            self.sim.bounce(self.hosts[name].parts.name());
             tracing::info!(host = name, "started again");
         }
     }
@@ -211,7 +211,7 @@ impl SimCluster {
             self.host_mut(name).planned_crash = None;
             return false;
         }
-        self.sim.crash(name);
+        self.sim.crash(self.hosts[name].parts.name());
         let host = self.host_mut(name);
         host.state = HostState::Down;
         host.process.exit.take();

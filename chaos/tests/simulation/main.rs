@@ -13,6 +13,7 @@ mod resize;
 mod secured;
 mod stories;
 mod undo;
+mod world;
 
 use std::process::{Command, Output};
 
