@@ -3,7 +3,7 @@
 
 use std::io::{self, Seek as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use meridian_client::{BearerToken, TlsSettings, connect, with_tls};
@@ -253,7 +253,11 @@ impl MeasuredCluster {
 /// Runs a command, and returns its output. Its messages become the error if it fails.
 pub(super) async fn output(env: &Env, mut command: Command) -> ClusterResult<String> {
     let line = format!("{command:?}");
-    let output = meridian_env::run(&*env.work, Class::Scan, move || command.output()).await?;
+    stdout_of(&line, meridian_env::run(&*env.work, Class::Scan, move || command.output()).await?)
+}
+
+/// Returns what the command of this line has printed, or its error.
+pub(super) fn stdout_of(line: &str, output: Output) -> ClusterResult<String> {
     match output.status.success() {
         true => Ok(String::from_utf8(output.stdout)?),
         false => Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr)).into()),

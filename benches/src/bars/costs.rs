@@ -25,7 +25,7 @@ pub(crate) struct CostsArgs {
     #[command(flatten)]
     bench: Bench,
     /// Nodes. Each shard has three replicas.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=32))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=512))]
     nodes: u16,
     /// Shards.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=1_024))]

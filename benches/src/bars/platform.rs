@@ -7,12 +7,13 @@ use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
-use meridian_env::{Env, Instant, real};
-use meridian_trial::http::KeptConnection;
+use futures::{StreamExt, TryStreamExt, stream};
+use meridian_env::{Class, Env, Instant, real};
+use meridian_trial::http::{HttpRequest, KeptConnection};
 use meridian_trial::real::{Cluster, ClusterSetup};
 
 use self::city::{City, FIELDS, HOSTS};
-use super::cluster::{ClusterResult, output};
+use super::cluster::{ClusterResult, stdout_of};
 use crate::compare::{Bench, install};
 use crate::cpu;
 use crate::servers::{for_each_file, stop, unless_interrupted};
@@ -23,7 +24,13 @@ const REST: Duration = Duration::from_secs(25);
 const IDLE_SPAN: Duration = Duration::from_secs(10);
 const HEALTHY_MAX: Duration = Duration::from_mins(10);
 const STATUS_EVERY: Duration = Duration::from_secs(3);
+/// Exit codes after which a command is to be repeated.
+const RUN_AGAIN: [i32; 3] = [6, 7, 8];
 const MEASURED_WRITES: u32 = 40;
+/// Panels that each router is asked for at a time.
+const PANELS_UNDER_WAY: usize = 32;
+/// Time in which a change of the catalogue reaches all nodes and routers, and these have checked the nodes.
+const SPREAD_SPAN: Duration = Duration::from_secs(2);
 
 /// Options of `platform`.
 #[derive(clap::Args, Clone, Debug)]
@@ -39,7 +46,7 @@ pub(crate) struct PlatformArgs {
     /// Shards of each city.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=1_024))]
     shards: u32,
-    /// Connections that each ask for a panel, and stay open until all have.
+    /// Connections that are open at the same time. Each asks for a panel.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     connections: u32,
     /// Nodes that are restarted in turn [default: all]
@@ -64,6 +71,7 @@ async fn run(env: &Env, args: &PlatformArgs) -> ClusterResult<()> {
     platform.measure_idle().await?;
     platform.measure_writes().await?;
     platform.serve_panels(args.connections).await?;
+    platform.measure_operations().await?;
     platform.lose_city().await?;
     platform.replace_node().await?;
     platform.restart_nodes(args.restarts.unwrap_or(usize::MAX)).await?;
@@ -104,7 +112,7 @@ impl<'e> Platform<'e> {
             let file = platform.cluster.dir().join("placement.toml");
             env.disk.replace(&file, city.placement(args.shards, cities).as_bytes())?;
             platform.ask("placement apply placement.toml").await?;
-            platform.ask(&format!("db create {0} --placement {0}", city.name())).await?;
+            platform.ask(&format!("db create {0} --placement {0} --shard-by host --if-absent", city.name())).await?;
             platform.wait_until_healthy().await?;
         }
         platform.say_time("seconds until all shards are healthy", began)?;
@@ -144,17 +152,43 @@ impl<'e> Platform<'e> {
     }
 
     async fn serve_panels(&self, connections: u32) -> ClusterResult<()> {
-        let (meter, mut open) = (self.meter()?, Vec::new());
-        for number in 0..connections as usize {
-            let city = &self.cities[number * self.cities.len() / connections as usize];
-            let mut connection = KeptConnection::open(self.env, &city.http).await?;
-            city.panel(number as u64 % HOSTS).run_on(self.env, &mut connection).await?;
-            open.push(connection);
+        let mut users = Vec::new();
+        for city in self.cities.iter().cycle().take(connections as usize) {
+            users.push((city, KeptConnection::open(self.env, &city.http).await?));
         }
+        let meter = self.meter()?;
+        let panels = users
+            .iter_mut()
+            .zip(0..)
+            .map(async |((city, connection), number)| city.panel(number % HOSTS).run_on(self.env, connection).await);
+        let answered = stream::iter(panels).buffer_unordered(PANELS_UNDER_WAY * self.cities.len());
+        let mut seconds: Vec<f64> = answered.try_collect().await?;
         let millis = self.used_since(meter)? * 1e3 / f64::from(connections);
         say("CPU time for a panel of one series", &format!("{millis:.1} ms"))?;
+        self.say_time(&format!("seconds for the panels of {connections} users"), meter.at)?;
+        seconds.sort_by(f64::total_cmp);
+        let [median, p99] = [50, 99].map(|percent| seconds[seconds.len() * percent / 100]);
+        say("seconds for one of them", &format!("median {median:.2}, p99 {p99:.2}"))?;
         let mib = resident_mib(&self.cluster.router_pids())?;
-        say(&format!("MiB of all routers after {} connections", open.len()), &format!("{mib:.0}"))
+        say("MiB of all routers, with these connections", &format!("{mib:.0}"))
+    }
+
+    /// Measures what concerns all nodes or all shards, while the leaders are at rest.
+    async fn measure_operations(&self) -> ClusterResult<()> {
+        self.env.clock.sleep(REST).await;
+        let http = &self.cities[0].http;
+        for page in ["/api/status", "/api/overview"] {
+            let meter = self.meter()?;
+            let bytes = HttpRequest::get(page).demand(self.env, http).await?.body.len();
+            self.say_cost(&format!("{page} ({} kB)", bytes / 1_000), meter)?;
+        }
+        let meter = self.meter()?;
+        self.ask("db create another --if-absent").await?;
+        self.env.clock.sleep(SPREAD_SPAN).await;
+        say("a change of the catalogue", &format!("{:.2} s of CPU", self.used_since(meter)?))?;
+        let meter = self.meter()?;
+        self.ask("backup create backups").await?;
+        self.say_cost("a backup", meter)
     }
 
     /// Kills all nodes of the first city, which leads the shards of its database, and starts them again.
@@ -219,10 +253,8 @@ impl<'e> Platform<'e> {
     async fn wait_until_healthy(&self) -> ClusterResult<()> {
         let until = self.env.clock.now() + HEALTHY_MAX;
         loop {
-            let summary = match self.ask("cluster status --json").await {
-                Ok(status) => serde_json::from_str::<serde_json::Value>(&status)?["summary"].to_string(),
-                Err(error) => error.to_string(),
-            };
+            let status = self.ask("cluster status --json").await?;
+            let summary = serde_json::from_str::<serde_json::Value>(&status)?["summary"].to_string();
             if summary.starts_with("\"healthy:") {
                 return Ok(());
             }
@@ -233,12 +265,19 @@ impl<'e> Platform<'e> {
         }
     }
 
-    /// Runs an admin's command in the cluster's folder, and returns its output.
+    /// Runs an admin's command in the cluster's folder, and returns its output. The catalogue's leader gets no larger
+    /// share of a busy machine than any other node, so it may not answer for a while.
     async fn ask(&self, line: &str) -> ClusterResult<String> {
-        let mut command = self.cluster.command();
-        // New shards keep a small machine busy for a long time.
-        command.args(line.split_whitespace()).arg("--timeout=2m").current_dir(self.cluster.dir());
-        output(self.env, command).await
+        let until = self.env.clock.now() + HEALTHY_MAX;
+        loop {
+            let mut command = self.cluster.command();
+            command.args(line.split_whitespace()).arg("--timeout=2m").current_dir(self.cluster.dir());
+            let output = meridian_env::run(&*self.env.work, Class::Scan, move || command.output()).await?;
+            if !output.status.code().is_some_and(|code| RUN_AGAIN.contains(&code)) || self.env.clock.now() >= until {
+                return stdout_of(line, output);
+            }
+            self.env.clock.sleep(STATUS_EVERY).await;
+        }
     }
 
     fn meter(&self) -> ClusterResult<CpuReading> {
@@ -254,6 +293,11 @@ impl<'e> Platform<'e> {
 
     fn open_files(&self, pid: u32) -> ClusterResult<usize> {
         Ok(self.env.disk.list(format!("/proc/{pid}/fd").as_ref())?.len())
+    }
+
+    fn say_cost(&self, what: &str, before: CpuReading) -> ClusterResult<()> {
+        let (seconds, cpu) = ((self.env.clock.now() - before.at).as_secs_f64(), self.used_since(before)?);
+        say(what, &format!("{seconds:.2} s, {cpu:.2} s of CPU"))
     }
 
     fn say_time(&self, what: &str, began: Instant) -> ClusterResult<()> {

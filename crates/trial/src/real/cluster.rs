@@ -24,6 +24,8 @@ pub const NODES: usize = 3;
 const SEEDS_MAX: usize = 8;
 /// Number of attempts to begin the cluster. A process needs some time until it listens.
 const INIT_TRIES: u32 = 200;
+/// More nodes on one machine take a while to join, and the first may answer late meanwhile.
+const QUICK_NODES_MAX: usize = 32;
 /// Exit code of a command that has certainly changed nothing and may be repeated.
 const RETRY: i32 = 6;
 
@@ -369,6 +371,9 @@ impl Cluster {
         let mut command = Command::new(&self.setup.meridian);
         command.args(["cluster", "init", "--server", &self.nodes[0].data]);
         command.args(["--nodes", &self.setup.nodes.to_string(), "--shards", &self.setup.shards.to_string()]);
+        if self.setup.nodes > QUICK_NODES_MAX {
+            command.args(["--if-absent", "--timeout=2m", "--wait=5m"]);
+        }
         clean(&mut command).args(self.certificate_flag("admin"));
         if let Some(certificates) = self.token_source() {
             command.arg("--admin-token-file").arg(certificates.token_file());
