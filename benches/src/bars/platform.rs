@@ -157,10 +157,11 @@ impl<'e> Platform<'e> {
             users.push((city, KeptConnection::open(self.env, &city.http).await?));
         }
         let meter = self.meter()?;
-        let panels = users
-            .iter_mut()
-            .zip(0..)
-            .map(async |((city, connection), number)| city.panel(number % HOSTS).run_on(self.env, connection).await);
+        let panels = users.iter_mut().zip(0..).map(async |((city, connection), number)| {
+            // On a slow machine, a router closes those that wait too long for their turn.
+            connection.reopen_if_closed(self.env).await?;
+            city.panel(number % HOSTS).run_on(self.env, connection).await
+        });
         let answered = stream::iter(panels).buffer_unordered(PANELS_UNDER_WAY * self.cities.len());
         let mut seconds: Vec<f64> = answered.try_collect().await?;
         let millis = self.used_since(meter)? * 1e3 / f64::from(connections);
