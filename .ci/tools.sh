@@ -163,7 +163,7 @@ use_debezium() {
 }
 
 use_javascript_clients() {
-    use_npm javascript-clients @influxdata/influxdb-client@1.35.0 @influxdata/influxdb-client-apis@1.35.0 influx@5.12.0
+    use_npm javascript-clients @influxdata/influxdb-client@1.35.0 @influxdata/influxdb-client-apis@1.35.0 influx@5.13.4
 }
 
 use_go_client() {

@@ -106,7 +106,7 @@ fn frame(values: &[i64]) -> Bytes {
     let places: Vec<_> = (0..SERIES)
         .map(|number| builder.by_number("cpu", SeriesNumber(number), number).expect("a good name"))
         .collect();
-    for (row, values) in values.chunks_exact(FIELDS.len()).enumerate() {
+    for (row, values) in values.as_chunks::<{ FIELDS.len() }>().0.iter().enumerate() {
         let fields: [_; FIELDS.len()] = std::array::from_fn(|field| (FIELDS[field], ValueRef::I64(values[field])));
         let place = places[row % places.len()];
         builder.push_at(place, time(row / places.len()), &fields).expect("it fits");
@@ -142,7 +142,7 @@ fn tables(criterion: &mut Criterion) {
         let (mut engine, mut step) = (Engine::new(1), 0);
         let mut write = |numbers: &[SeriesNumber]| {
             let mut builder = FrameBuilder::new();
-            for (row, values) in values.chunks_exact(FIELDS.len()).enumerate() {
+            for (row, values) in values.as_chunks::<{ FIELDS.len() }>().0.iter().enumerate() {
                 let place = match numbers.get(row) {
                     Some(number) if is_shared => Ok(builder.by_number_shared(1, &names[row], *number, checks[row])),
                     Some(number) => builder.by_number(&names[row], *number, checks[row]),
@@ -182,7 +182,7 @@ impl HeadCache for Met {
 fn lines(criterion: &mut Criterion) {
     let values = walk(&Rng::from_seed(3), ROWS * FIELDS.len());
     let mut body = String::new();
-    for (row, values) in values.chunks_exact(FIELDS.len()).enumerate() {
+    for (row, values) in values.as_chunks::<{ FIELDS.len() }>().0.iter().enumerate() {
         let fields: Vec<_> = FIELDS.iter().zip(values).map(|(name, value)| format!("{name}={value}i")).collect();
         let (host, time) = (row % SERIES as usize, time(row).nanos());
         body += &format!("cpu,host=host_{host},region=eu-west-1 {} {time}\n", fields.join(","));

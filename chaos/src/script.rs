@@ -208,7 +208,7 @@ fn verb_of(line: &str) -> &str {
 /// Returns the verb that was most likely meant.
 fn nearest(word: &str) -> String {
     let others: Vec<_> = OTHER_VERBS.split(' ').collect();
-    if let Some([_, verb]) = others.chunks_exact(2).find(|pair| pair[0] == word) {
+    if let Some([_, verb]) = others.as_chunks().0.iter().find(|[other, _]| *other == word) {
         return (*verb).to_owned();
     }
     // Counts the letters that only one of the two words has, wherever they stand. Typing mistakes are 0 or 1 apart.

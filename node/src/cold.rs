@@ -187,7 +187,7 @@ pub(crate) async fn run(cold: ColdTier) {
 
 /// Opens the cache. In the data directory, keeps it to a part of the space that the replicas leave.
 async fn tend_cache(cold: &ColdTier) -> Infallible {
-    let Some(cache) = &cold.cache else { return std::future::pending().await };
+    let Some(cache) = &cold.cache else { std::future::pending::<!>().await };
     loop {
         let room = cold.settings.cache_dir.is_none().then(|| cold.process.disk.merge_room());
         let cache = Arc::clone(cache);

@@ -106,7 +106,7 @@ async fn tell_health(health: HealthReporter, service: NodeService) -> std::conve
         let status = if is_member { ServingStatus::Serving } else { ServingStatus::NotServing };
         health.set_service_status("", status).await;
         if phases.changed().await.is_err() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
     }
 }

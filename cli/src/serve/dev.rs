@@ -283,7 +283,8 @@ async fn up(
     }
     let Some(demo) = demo else { return Err(parts.ended().await.into()) };
     parts.tolerate_node_exits();
-    Ok(watched(parts, async { Ok(demo.run().await) }).await?)
+    let Err(error) = watched::<!>(parts, async { demo.run().await }).await;
+    Err(error.into())
 }
 
 /// Stores the history of the demo.

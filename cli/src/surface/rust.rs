@@ -206,7 +206,7 @@ fn fields(path: &str, fields: &Fields, public: &[bool], lines: &mut Lines) {
 }
 
 fn implemented(path: &str, block: &ItemImpl, lines: &mut Lines) {
-    if let Some((_, of, _)) = &block.trait_ {
+    if let Some((of, _)) = &block.trait_ {
         // Callers do not rely on what happens when a value is dropped.
         lines.extend(
             of.segments.last().filter(|name| name.ident != "Drop").map(|name| format!("{path} is {}", text(name))),

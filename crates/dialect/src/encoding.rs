@@ -38,7 +38,7 @@ impl<R: Read> Utf16<R> {
             return Ok(false);
         }
         let is_big = *self.is_big.get_or_insert_with(|| self.rest.starts_with(&BIG));
-        let units = self.rest.chunks_exact(2).map(|unit| match is_big {
+        let units = self.rest.as_chunks::<2>().0.iter().map(|unit| match is_big {
             true => u16::from_be_bytes([unit[0], unit[1]]),
             false => u16::from_le_bytes([unit[0], unit[1]]),
         });

@@ -163,13 +163,13 @@ impl Manifest {
         let thinned = || Vec::from_iter(self.blocks.iter().map(|block| block.thinned));
         let (version, body) = match &self.series {
             series if let Some(tier) = &self.tier => {
-                (VERSION, postcard::to_stdvec(&((self, series, thinnings, thinned()), tier)))
+                (VERSION, postcard::to_vec(&((self, series, thinnings, thinned()), tier)))
             }
             series if thinnings.iter().any(|thinning| !thinning.is_empty()) => {
-                (3, postcard::to_stdvec(&(self, series, thinnings, thinned())))
+                (3, postcard::to_vec(&(self, series, thinnings, thinned())))
             }
-            None => (1, postcard::to_stdvec(self)),
-            Some(series) => (2, postcard::to_stdvec(&(self, series))),
+            None => (1, postcard::to_vec(self)),
+            Some(series) => (2, postcard::to_vec(&(self, series))),
         };
         let body = body.map_err(|e| FileError::Io(format!("encoding a manifest: {e}")))?;
         let length = u32::try_from(body.len()).ok().filter(|_| body.len() as u64 <= BYTES_MAX - HEADER_BYTES as u64);
@@ -208,7 +208,7 @@ impl Manifest {
             2 => postcard::from_bytes(body).map(|(rest, series)| Self { series: Some(series), ..rest }),
             3 => postcard::from_bytes(body).and_then(Self::with_thinning),
             _ => postcard::from_bytes(body)
-                .and_then(|(rest, tier)| Ok(Self { tier: Some(tier), ..Self::with_thinning(rest)? })),
+                .and_then(|(rest, tier)| Self::with_thinning(rest).map(|rest| Self { tier: Some(tier), ..rest })),
         };
         let manifest = manifest.map_err(|e| damaged(&format!("cannot be read: {e}")))?;
         manifest.check().map_err(damaged)?;
@@ -216,10 +216,12 @@ impl Manifest {
     }
 
     /// Joins the parts of version 3.
-    fn with_thinning(parts: (Self, Option<SeriesState>, Vec<Thinning>, Vec<i64>)) -> postcard::Result<Self> {
+    fn with_thinning<E: serde::de::Error>(
+        parts: (Self, Option<SeriesState>, Vec<Thinning>, Vec<i64>),
+    ) -> Result<Self, E> {
         let (mut manifest, series, thinnings, thinned) = parts;
         if thinnings.len() != manifest.databases.len() || thinned.len() != manifest.blocks.len() {
-            return Err(postcard::Error::DeserializeBadEncoding);
+            return Err(E::custom("the thinnings do not match the databases and blocks"));
         }
         manifest.databases.values_mut().zip(thinnings).for_each(|(state, thinning)| state.thinning = thinning);
         manifest.blocks.iter_mut().zip(thinned).for_each(|(block, thinned)| block.thinned = thinned);

@@ -7,7 +7,7 @@ use meridian_types::{FieldType, ValueRef};
 use smallvec::SmallVec;
 
 /// A list that needs no allocation for one item. A frame may have thousands of tables with one row each.
-pub(crate) type List<T> = SmallVec<[T; 1]>;
+pub(crate) type List<T> = SmallVec<T, 1>;
 
 /// Values of one field, stored in the type of the field.
 #[derive(Clone, Debug)]

@@ -172,7 +172,7 @@ pub fn series_check_after(before: u32, check: u32) -> u32 {
 
 /// Returns what [`series_check_after`] gives for one series after the other. For many series this is faster.
 pub fn series_check_of_all(checks: impl Iterator<Item = u32>) -> u32 {
-    crc32c::crc32c(checks.map(u32::to_le_bytes).collect::<SmallVec<[_; 32]>>().as_flattened())
+    crc32c::crc32c(checks.map(u32::to_le_bytes).collect::<SmallVec<_, 32>>().as_flattened())
 }
 
 /// One field of a table: its name, and a value for some of the table's rows.

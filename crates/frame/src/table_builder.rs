@@ -21,7 +21,7 @@ pub(crate) struct TableBuilder {
     pub(crate) by_key: BTreeMap<SeriesKey, usize>,
     fields: Vec<Field>,
     /// Indexes of `fields`, sorted by name.
-    by_name: SmallVec<[u16; FIELDS_INLINE]>,
+    by_name: SmallVec<u16, FIELDS_INLINE>,
     series_of_rows: List<usize>,
     times: List<i64>,
 }
@@ -68,7 +68,7 @@ impl TableBuilder {
         if row.is_empty() {
             return Err(PushError::NoField);
         }
-        let mut new = SmallVec::<[&str; FIELDS_INLINE]>::new();
+        let mut new = SmallVec::<&str, FIELDS_INLINE>::new();
         for (i, (name, value)) in row.iter().enumerate() {
             if let Some(slot) = self.slot(i, name) {
                 let (earlier, seen) = (self.fields[slot].field_type(), value.field_type());

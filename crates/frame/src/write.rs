@@ -36,7 +36,7 @@ pub(crate) struct Selection<'a> {
     /// The times of the table, in nanoseconds.
     pub(crate) times: &'a [i64],
     /// The fields of the table, sorted by name; those without a value in `rows` are left out.
-    pub(crate) fields: SmallVec<[&'a Field; FIELDS_INLINE]>,
+    pub(crate) fields: SmallVec<&'a Field, FIELDS_INLINE>,
 }
 
 impl Selection<'_> {
@@ -69,7 +69,7 @@ pub(crate) fn finish(mut out: Vec<u8>) -> Bytes {
 /// Appends a table.
 pub(crate) fn write_table(out: &mut Vec<u8>, table: &Selection<'_>) {
     let fields = table.fields.iter().copied().filter(|field| table.has_value(field));
-    let fields: SmallVec<[&Field; FIELDS_INLINE]> = fields.collect();
+    let fields: SmallVec<&Field, FIELDS_INLINE> = fields.collect();
     write_table_head(out, table.measurement, table.row_count(), fields.len());
     let keys = table.runs.iter().filter_map(|(series, _)| match series {
         SeriesRef::Key(key) => Some(key),

@@ -173,7 +173,7 @@ impl ShowRun {
                 let is_value_a_tag = tags.iter().any(|tag| tag == LISTED_VALUE);
                 let known = tags.iter().map(String::as_str).chain(self.only_key().filter(|_| tags.is_empty()));
                 for tag in known.filter(|tag| keys.iter().any(|key| key.has(tag)) == *is_one_of) {
-                    let mut conditions = self.conditions(measurement, Some(tag).filter(|_| !is_value_a_tag))?;
+                    let mut conditions = self.conditions(measurement, (!is_value_a_tag).then_some(tag))?;
                     if self.show.cardinality.is_some() {
                         conditions = only_with_tags(conditions)?;
                     }

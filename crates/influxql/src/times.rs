@@ -134,7 +134,7 @@ impl Reader<'_> {
             return i64::try_from(time.as_nanosecond()).map_err(|_| bad());
         }
         let civil: DateTime = text.trim().parse().map_err(|_| bad())?;
-        let zoned = civil.to_zoned(self.zone.clone()).map_err(|_| bad())?;
+        let zoned = civil.to_zoned_datetime(self.zone.clone()).map_err(|_| bad())?;
         i64::try_from(zoned.timestamp().as_nanosecond()).map_err(|_| bad())
     }
 }

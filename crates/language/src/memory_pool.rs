@@ -74,7 +74,7 @@ impl Reservation {
             return Ok(());
         }
         let grown = |all: usize| Some(all + more).filter(|grown| *grown <= bytes_max || self.take_overdraft());
-        if let Err(all) = self.pool.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown) {
+        if let Err(all) = self.pool.reserved.try_update(Ordering::Relaxed, Ordering::Relaxed, grown) {
             self.was_refused.store(true, Ordering::Relaxed);
             let [wanted, others, limit] = [own + more, all - own, bytes_max].map(|bytes| bytes >> 20);
             let text = format!(

@@ -110,7 +110,7 @@ impl std::fmt::Display for Span {
 fn add_months(time: i64, months: i64) -> i64 {
     let end = if months < 0 { i64::MIN } else { i64::MAX };
     let moved = || {
-        let zoned = Instant::from_nanosecond(time.into()).ok()?.to_zoned(TimeZone::UTC);
+        let zoned = Instant::from_nanosecond(time.into()).ok()?.to_zoned_datetime(TimeZone::UTC);
         let zoned = zoned.checked_add(Civil::new().try_months(months).ok()?).ok()?;
         i64::try_from(zoned.timestamp().as_nanosecond()).ok()
     };

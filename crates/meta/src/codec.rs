@@ -19,7 +19,7 @@ pub enum DecodeError {
     Version(u8),
     /// Malformed content behind a valid version.
     #[error("catalogue bytes are malformed: {0}")]
-    Malformed(postcard::Error),
+    Malformed(String),
     /// Extra bytes behind the value.
     #[error("catalogue bytes have {0} bytes after their end")]
     Trailing(usize),
@@ -35,7 +35,7 @@ pub enum DecodeError {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![VERSION]).expect("all our types have known lengths and a Vec grows")
+    postcard::to_vec(&(VERSION, value)).expect("all our types have known lengths and a Vec grows")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
@@ -43,6 +43,6 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
     if *version != VERSION {
         return Err(DecodeError::Version(*version));
     }
-    let (value, rest) = postcard::take_from_bytes(rest).map_err(DecodeError::Malformed)?;
+    let (value, rest) = postcard::take_from_bytes(rest).map_err(|error| DecodeError::Malformed(error.to_string()))?;
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::Trailing(rest.len())) }
 }

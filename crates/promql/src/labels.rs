@@ -32,7 +32,7 @@ impl Labels {
     }
 
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str()))
+        self.0.as_chunks().0.iter().map(|[name, value]| (name.as_str(), value.as_str()))
     }
 
     /// Returns the value of a label, which is empty if there is none.

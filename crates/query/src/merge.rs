@@ -47,7 +47,7 @@ impl Tags {
         match self {
             Self::Series(key) => Box::new(key.tags()),
             Self::Group(pairs) if plan.without => {
-                Box::new(pairs.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())))
+                Box::new(pairs.as_chunks().0.iter().map(|[name, value]| (name.as_str(), value.as_str())))
             }
             Self::Group(values) => Box::new(plan.group_by.iter().zip(&**values).map(|(k, v)| (k.as_str(), v.as_str()))),
         }

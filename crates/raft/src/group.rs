@@ -290,7 +290,7 @@ impl<M: Machine> Group<M> {
         };
         let matched = metrics.replication.iter().flatten();
         let replication = matched.map(|(replica, last)| (ReplicaId(*replica), index(last).unwrap_or_default()));
-        let committed = Some(metrics.committed_membership_config.membership()).filter(|_| role == "leader");
+        let committed = (role == "leader").then(|| metrics.committed_membership_config.membership());
         let is_voter =
             |replica: u64| committed.is_some_and(|members| members.voter_ids().any(|voter| voter == replica));
         let members = committed.iter().flat_map(|members| members.nodes());

@@ -286,7 +286,7 @@ mod tests {
         for entry in 1..=5 {
             index.note_delete(D1, LogIndex(entry), &vec![0; limits::KEPT_DELETES_BYTES_MAX / 4]);
             // The bytes are counted again after a restart.
-            index = postcard::from_bytes(&postcard::to_stdvec(&index).unwrap()).unwrap();
+            index = postcard::from_bytes(&postcard::to_vec(&index).unwrap()).unwrap();
         }
         assert_eq!([1, 2, 4, 5].map(|after| count(&index, D1, after)), [None, Some(3), Some(1), Some(0)]);
         assert_eq!(count(&index, D2, 0), Some(0));

@@ -94,11 +94,11 @@ pub(super) fn encode(shard: &Shard) -> Vec<u8> {
     let sessions = sessions.filter(|_| !Mutant::DropRequests.is_planted()).map(session).collect();
     let state = State { stamp: *stamp, floor: *floor, sessions };
     let encoded = match *version {
-        ClusterVersion::V0_1 => postcard::to_extend(&state, vec![PLAIN]),
-        ClusterVersion::V0_2 if fences.is_empty() => postcard::to_extend(&(version, state), vec![VERSION]),
-        ClusterVersion::V0_2 => postcard::to_extend(&(version, state, fences), vec![FENCED]),
-        ClusterVersion::V0_3 => postcard::to_extend(&(version, state, fences, sealing, change_index), vec![INDEXED]),
-        _ => postcard::to_extend(&(version, state, fences, sealing, change_index, ranges), vec![RANGED]),
+        ClusterVersion::V0_1 => postcard::to_vec(&(PLAIN, state)),
+        ClusterVersion::V0_2 if fences.is_empty() => postcard::to_vec(&(VERSION, version, state)),
+        ClusterVersion::V0_2 => postcard::to_vec(&(FENCED, version, state, fences)),
+        ClusterVersion::V0_3 => postcard::to_vec(&(INDEXED, version, state, fences, sealing, change_index)),
+        _ => postcard::to_vec(&(RANGED, version, state, fences, sealing, change_index, ranges)),
     };
     encoded.expect("numbers and texts are encoded into memory")
 }

@@ -75,8 +75,10 @@ impl From<WireValue> for Value {
 
 /// Encodes rows. The bytes of several calls can be joined.
 pub fn encode_rows_of_insert(rows: &[InsertedRow]) -> Vec<u8> {
-    let mut bytes =
-        rows.iter().fold(Vec::new(), |bytes, row| postcard::to_extend(row, bytes).expect("a vector takes everything"));
+    let mut bytes = Vec::new();
+    for row in rows {
+        postcard::to_extend(row, &mut bytes).expect("a vector takes everything");
+    }
     bytes.shrink_to_fit();
     bytes
 }
@@ -94,9 +96,8 @@ pub fn check_distinct<'a>(
     mut rows: impl Iterator<Item = &'a InsertedRow>,
     seen: &mut BTreeSet<u128>,
 ) -> Result<(), SqlError> {
-    let hash = |row: &InsertedRow| {
-        xxhash_rust::xxh3::xxh3_128(&postcard::to_extend(&(row.time, &row.tags), Vec::new()).unwrap_or_default())
-    };
+    let hash =
+        |row: &InsertedRow| xxhash_rust::xxh3::xxh3_128(&postcard::to_vec(&(row.time, &row.tags)).unwrap_or_default());
     let Some(row) = rows.find(|row| !seen.insert(hash(row))) else { return Ok(()) };
     let text = format!(
         "two rows of {table:?} have the time {} and the same tags, so one would replace the other: declare the column \

@@ -387,7 +387,8 @@ pub struct FrameError;
 
 /// Returns the start of a frame. Its body must follow.
 pub fn encode_frame(message: &impl Serialize, body_bytes: usize) -> Result<Vec<u8>, FrameError> {
-    let mut frame = postcard::to_extend(message, vec![0; FRAME_HEAD_BYTES]).map_err(|_| FrameError)?;
+    let mut frame = vec![0; FRAME_HEAD_BYTES];
+    postcard::to_extend(message, &mut frame).map_err(|_| FrameError)?;
     let message_bytes = frame.len() - FRAME_HEAD_BYTES;
     if message_bytes + body_bytes > FRAME_BYTES_MAX {
         return Err(FrameError);

@@ -48,7 +48,7 @@ impl Dictionary {
     /// Adds an entry. Returns [`DictionaryCode::NONE`] if the dictionary is full.
     pub fn add(&self, entry: impl FnOnce() -> Box<[u8]>) -> DictionaryCode {
         let next = |len| (len < ENTRIES_MAX).then_some(len + 1);
-        let Ok(index) = self.len.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next) else {
+        let Ok(index) = self.len.try_update(Ordering::Relaxed, Ordering::Relaxed, next) else {
             return DictionaryCode::NONE;
         };
         let (page, at) = position(index);

@@ -72,7 +72,7 @@ impl MemoryBudget {
         }
         let limit = if wanted <= SMALL_BYTES_MAX { bytes_max.saturating_add(bytes_max / 8) } else { *bytes_max };
         let grown = |all: usize| Some(all + more).filter(|grown| *grown <= limit || all == own);
-        if held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_ok() {
+        if held.try_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_ok() {
             return Ok(());
         }
         whole.iter().for_each(|whole| whole.release(more));

@@ -170,7 +170,7 @@ impl LeaderKeeper {
                 let reason = (Some(own) == leaving).then_some(Reason::Leaves).or(reason);
                 let reason =
                     reason.or(self.control.cold.lacks_store_of(&catalogue, shard.id).then_some(Reason::NoColdStore));
-                let mut homes = catalogue.homes(shard, Some(own).filter(|_| reason.is_none()));
+                let mut homes = catalogue.homes(shard, reason.is_none().then_some(own));
                 homes.retain(|home| Some(*home) != leaving);
                 self.tend(&catalogue, &group, &homes, reason, leaving, catalogue.cold_store_of(shard.id)).await;
             }

@@ -103,7 +103,7 @@ fn explicit_secret<'a>(headers: &'a HeaderMap, uri: &Uri) -> Option<Cow<'a, [u8]
     if let Some(secret) = uri.query().and_then(password) {
         return Some(secret.into_bytes().into());
     }
-    let value = Some(value.trim().trim_end_matches('=')).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let value = scheme.eq_ignore_ascii_case("basic").then(|| value.trim().trim_end_matches('='))?;
     let pair = STANDARD_NO_PAD.decode(value).ok()?;
     pair.rsplit(|byte| *byte == b':').next().map(|secret| secret.to_vec().into())
 }

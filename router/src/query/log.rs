@@ -123,7 +123,7 @@ impl QueryLog {
 
     /// Writes new entries to the file, if there is one, for as long as it is polled.
     pub(crate) async fn append_to_file(&self) -> Infallible {
-        let Some(file) = &self.env.telemetry.query_log else { return std::future::pending().await };
+        let Some(file) = &self.env.telemetry.query_log else { std::future::pending::<!>().await };
         loop {
             self.has_unwritten.notified().await;
             let (file, queries) = (Arc::clone(file), std::mem::take(&mut *self.unwritten.lock()));

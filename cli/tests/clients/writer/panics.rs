@@ -33,7 +33,7 @@ struct PanickingClock {
 
 impl PanickingClock {
     fn count_reading(&self) {
-        let count = || self.countdown.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let count = || self.countdown.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
         if is_panic_caught() && count() == Ok(1) {
             self.panics.fetch_add(1, Ordering::SeqCst);
             // Unlike `panic!`, this prints nothing.

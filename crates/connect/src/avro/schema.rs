@@ -67,7 +67,7 @@ impl AvroSchema {
             fields.push(json!({ "name": format!("schema_{number}"), "type": schema }));
         }
         let all = json!({ "type": "record", "name": "meridian_connect_schemas", "fields": fields });
-        let all = Schema::parse(&all).map_err(|error| error.to_string())?;
+        let all = Schema::parse(all).map_err(|error| error.to_string())?;
         let mut table = TypeTable::default();
         let all = table.add(&all)?;
         match &table.types[all] {

@@ -125,7 +125,7 @@ fn written(t: i32, (b, i, l, f): (bool, i32, i64, f32), s: &str, d: i64) -> Vec<
         ("f", Avro::Float(f)),
         ("s", Avro::String(s.to_owned())),
         ("e", Avro::Enum(1, "B".to_owned())),
-        ("d", Avro::Decimal(d.to_be_bytes().into())),
+        ("d", Avro::Decimal(apache_avro::Decimal::new(d.to_be_bytes()).unwrap())),
         ("a", Avro::Array(vec![Avro::Double(0.5), Avro::Double(-1e300)])),
         ("m", Avro::Map([("k".to_owned(), Avro::Enum(0, "A".to_owned()))].into())),
         ("next", Avro::Union(0, Avro::Null.into())),

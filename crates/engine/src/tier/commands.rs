@@ -47,7 +47,7 @@ pub enum JobKind {
 impl ColdCommand {
     /// Encodes the payload of the entry.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("numbers and bitmaps are encoded into memory")
+        postcard::to_vec(self).expect("numbers and bitmaps are encoded into memory")
     }
 
     /// Decodes the payload of an entry.

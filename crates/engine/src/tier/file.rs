@@ -55,7 +55,7 @@ impl TierState {
             range: one.selection.range,
             series: one.series.clone(),
         });
-        let bytes = postcard::to_stdvec(&(&self.ledger, objects, Vec::from_iter(tombstones)));
+        let bytes = postcard::to_vec(&(&self.ledger, objects, Vec::from_iter(tombstones)));
         let bytes = bytes.expect("numbers and bitmaps are encoded into memory");
         let JobLedger { changes, generation, .. } = self.ledger;
         let totals = self.totals();

@@ -70,7 +70,7 @@ impl ColdSearch {
 impl ColdFindings {
     /// Encodes the findings for an entry.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("numbers and bitmaps are encoded into memory")
+        postcard::to_vec(self).expect("numbers and bitmaps are encoded into memory")
     }
 
     /// Decodes the findings of an entry.

@@ -28,7 +28,7 @@ impl Subscriber for Bound {
         let mut chunks = Chunks(0);
         event.record(&mut chunks);
         for (left, taken) in [(&self.reads, 1), (&self.chunks, chunks.0)] {
-            let is_left = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(taken));
+            let is_left = left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(taken));
             assert!(is_left.is_ok(), "an answer takes more reads than there is data for");
         }
     }

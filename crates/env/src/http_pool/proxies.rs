@@ -52,7 +52,7 @@ impl ProxySettings {
             return Ok(None);
         }
         // The matcher would take a value that it cannot read for no proxy at all.
-        match Matcher::builder().all(value).build().intercept(url).filter(|target| is_usable(target.uri())) {
+        match Matcher::builder().all(value).build_lossy().intercept(url).filter(|target| is_usable(target.uri())) {
             Some(target) => Ok(Some(Proxy { variable: variable.clone(), target })),
             None => Err(TransportError::Proxy(format!(
                 "{variable} must look like http://host:port or https://user:password@host:port, with special \
@@ -71,7 +71,7 @@ impl ProxySettings {
             // The end of an IPv6 address without brackets is not a port.
             let host = entry.strip_suffix(&port).filter(|_| entry.parse::<IpAddr>().is_err()).unwrap_or(entry);
             let host = host.strip_prefix("*.").unwrap_or(host).trim_matches(['[', ']']);
-            host == "*" || Matcher::builder().all("any").no(host).build().intercept(url).is_none()
+            host == "*" || Matcher::builder().all("any").no(host).build_lossy().intercept(url).is_none()
         })
     }
 

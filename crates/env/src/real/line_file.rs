@@ -12,12 +12,12 @@ pub fn append_lines(path: &Path, lines: &str) -> io::Result<()> {
 
 fn append(path: &Path, lines: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o640).open(path)?;
-    let (length, mut last) = (file.metadata()?.len(), [b'\n']);
+    let (length, mut last) = (file.metadata()?.len(), *b"\n");
     if length > 0 {
         file.read_exact_at(&mut last, length - 1)?;
     }
     // A crash may have left a part of a line.
-    let start = if last == [b'\n'] { "" } else { "\n" };
+    let start = if last == *b"\n" { "" } else { "\n" };
     file.write_all([start, lines].concat().as_bytes())?;
     file.sync_data()?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));

@@ -149,10 +149,10 @@ fn moved(machine: &mut Machine<'_>, arguments: &Arguments, time: &str, back: boo
     Ok(instant(on_clock(time, if back { span.negated() } else { span }, &zone_of(machine, arguments)?)))
 }
 
-fn part(machine: &mut Machine<'_>, arguments: &Arguments, part: fn(&jiff::Zoned) -> i64) -> Result<Value> {
+fn part(machine: &mut Machine<'_>, arguments: &Arguments, part: fn(&jiff::ZonedDateTime) -> i64) -> Result<Value> {
     let time = arguments.time("t", machine.now)?;
     let instant = Timestamp::from_nanosecond(time.into()).map_err(|error| Fault::new(error.to_string()))?;
-    Ok(Value::Scalar(Scalar::Int(part(&instant.to_zoned(zone_of(machine, arguments)?)))))
+    Ok(Value::Scalar(Scalar::Int(part(&instant.to_zoned_datetime(zone_of(machine, arguments)?)))))
 }
 
 fn instant(time: i64) -> Value {

@@ -35,7 +35,8 @@ impl JsonEncoder {
             && let Ok(at) = jiff::Timestamp::from_nanosecond(nanos.into())
             && !zone.to_offset(at).is_zero()
         {
-            write!(out, "{}", at.to_zoned(zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.f%:z")).expect(INFALLIBLE);
+            write!(out, "{}", at.to_zoned_datetime(zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.f%:z"))
+                .expect(INFALLIBLE);
         } else {
             self.utc.write(out, Timestamp::default().saturating_add(nanos));
         }

@@ -233,7 +233,7 @@ mod tests {
     fn starts(windows: &Windows, time: &str) -> String {
         let time = saturated(time.parse::<Instant>().expect(time).as_nanosecond());
         let starts = std::iter::successors(Some(windows.start_of(time)), |start| Some(windows.next(*start))).take(3);
-        let local = starts.map(|start| second_of(start, 0).to_zoned(windows.zone.clone()));
+        let local = starts.map(|start| second_of(start, 0).to_zoned_datetime(windows.zone.clone()));
         local.map(|start| start.strftime("%d %H:%M").to_string()).collect::<Vec<_>>().join(", ")
     }
 

@@ -422,7 +422,7 @@ fn bad_settings_are_refused() {
 
 /// Makes a duration that only malicious bytes can contain.
 fn negative_duration() -> Duration {
-    postcard::from_bytes(&postcard::to_allocvec(&-1_i64).unwrap()).unwrap()
+    postcard::from_bytes(&postcard::to_vec(&-1_i64).unwrap()).unwrap()
 }
 
 #[test]

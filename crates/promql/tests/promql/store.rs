@@ -195,7 +195,7 @@ impl MetricStore {
             series.extend(merge.take_sparse()?);
         }
         self.returned.update(|rows| rows + series.len());
-        Ok(Some(series).filter(|_| !merge.has_histograms()))
+        Ok((!merge.has_histograms()).then_some(series))
     }
 
     /// Returns the rows that the engine of one shard gives.

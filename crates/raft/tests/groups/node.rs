@@ -162,7 +162,7 @@ impl Node {
     }
 
     async fn write(self, group: GroupId, writer: u64, ledger: Arc<Ledger>, on: Arc<AtomicBool>) {
-        for round in writer.. {
+        for round in writer..u64::MAX {
             self.env.clock.sleep(PAUSE).await;
             if !on.load(Ordering::Relaxed) || !self.replicas[&group].is_leader() {
                 continue;

@@ -130,7 +130,8 @@ impl History {
     /// Months, and days that begin at midnight, follow the calendar of the column's zone.
     fn time_after(&self, series: &RegularSeries, steps: i64) -> Option<i64> {
         let zone = if let DataType::Timestamp(_, Some(zone)) = &self.time_type { zone } else { "UTC" };
-        let last = jiff::Timestamp::from_nanosecond(series.last_time.into()).ok()?.to_zoned(time_zone(zone).ok()?);
+        let last =
+            jiff::Timestamp::from_nanosecond(series.last_time.into()).ok()?.to_zoned_datetime(time_zone(zone).ok()?);
         let span = match series.step {
             Step::Months(months) => jiff::Span::new().try_months(months * steps),
             Step::Nanos(nanos) if nanos % DAY == 0 && last.time() == jiff::civil::Time::midnight() => {

@@ -81,8 +81,7 @@ impl Scope<'_> {
         let adds_days = types.contains(&Date) && types.iter().any(|one| one.is_integer());
         if !self.resolver.is_postgres && !types.contains(&Interval) && !adds_days {
             // In InfluxDB 3, the difference of two times is a duration.
-            let Ok(interval) =
-                self.coerce(both[1].clone(), Interval).map(|one| Some(one).filter(|_| types[1] == Unknown))
+            let Ok(interval) = self.coerce(both[1].clone(), Interval).map(|one| (types[1] == Unknown).then_some(one))
             else {
                 both[1] = self.cast(both[1].clone(), &both[0].get_type(self.schema)?)?;
                 return Ok(None);

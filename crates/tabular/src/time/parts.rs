@@ -85,7 +85,7 @@ pub(crate) fn first_month_of(cell: &str) -> Option<(&str, u8)> {
         Some(quarter) => quarter.parse::<u8>().ok().filter(|quarter| (1..=4).contains(quarter))? * 3 - 2,
         None => rest.strip_prefix('M').unwrap_or(rest).parse().ok().filter(|_| rest.len() <= 3)?,
     };
-    Some((year, month)).filter(|_| is_digits(year) && ("1678".."2262").contains(&year) && (1..=12).contains(&month))
+    (is_digits(year) && ("1678".."2262").contains(&year) && (1..=12).contains(&month)).then_some((year, month))
 }
 
 /// Returns a date without the midnight that spreadsheets and databases print behind it.

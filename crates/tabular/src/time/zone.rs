@@ -51,5 +51,5 @@ pub(crate) fn offset_in_label(label: &str) -> Option<&str> {
     let (_, behind) = label.split_once("GMT").or_else(|| label.split_once("UTC"))?;
     let behind = behind.trim_start();
     let (_, rest) = split_offset(behind)?;
-    Some(&behind[..behind.len() - rest.len()]).filter(|_| !rest.starts_with('.'))
+    (!rest.starts_with('.')).then(|| &behind[..behind.len() - rest.len()])
 }

@@ -31,7 +31,7 @@ fn split<'a>(text: &'a str, boundary: &str) -> Option<FormPairs<'a>> {
         fields.push((attribute(disposition, "name")?.into(), value.into()));
         rest = behind;
     }
-    Some(fields).filter(|_| !boundary.is_empty())
+    (!boundary.is_empty()).then_some(fields)
 }
 
 fn attribute<'a>(header: &'a str, wanted: &str) -> Option<&'a str> {

@@ -53,7 +53,7 @@ impl Session<'_> {
             }
             unread = completion.unread_bytes.min(data.len());
             // Until a whole line has come, the next part still begins with the header.
-            rows_before = Some(rows).filter(|_| unread < data.len()).or(rows_before);
+            rows_before = (unread < data.len()).then_some(rows).or(rows_before);
             data.drain(..data.len() - unread);
             if unread > ROW_BYTES_MAX {
                 let text = format!(

@@ -107,7 +107,8 @@ impl GroupRows {
         if matches!(self.plan.across, None | Some(Across::Top(_) | Across::Bottom(_))) {
             return tags;
         }
-        let value = |tag: &String| tags.chunks_exact(2).find(|pair| pair[0] == *tag).map(|pair| pair[1].clone());
+        let value =
+            |tag: &String| tags.as_chunks::<2>().0.iter().find(|pair| pair[0] == *tag).map(|pair| pair[1].clone());
         let named = self.plan.group_by.iter().flat_map(|tag| [tag.clone(), value(tag).unwrap_or_default()]);
         named.chain(counted.into_iter().flat_map(|value| ["value".to_owned(), value.to_string()])).collect()
     }

@@ -242,7 +242,7 @@ fn any_line(rng: &Rng, number: usize) -> v1::Row {
     let tags = vec![v1::Tag { key: "host".into(), value: rng.below(2).to_string() }];
     let value = Some(v1::field::Value::I64(number as i64));
     let fields = vec![v1::Field { name: rng.below(2).to_string(), value }];
-    let time = Some(rng.below(30) as i64).filter(|_| rng.below(4) > 0);
+    let time = (rng.below(4) > 0).then(|| rng.below(30) as i64);
     v1::Row { measurement: "m".into(), tags, time, fields }
 }
 

@@ -85,7 +85,7 @@ impl SqlWorkers {
     /// Ends the workers that are not needed, for as long as it is polled.
     pub(crate) async fn end_idle_forever(&self) -> Infallible {
         if self.starter.is_none() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         loop {
             self.clock.sleep(IDLE_MAX / 4).await;
