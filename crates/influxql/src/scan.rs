@@ -1,6 +1,7 @@
 //! Reads a measurement for a `SELECT`. Holds one batch of the shards, and passes it on group by group.
 
 mod push_down; // the plan for the shards
+mod window_limit; // scans that end at the windows that LIMIT takes
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use meridian_query::{Column, RowBatch, Tags};
 use meridian_types::Timestamp;
 
 use self::push_down::{BatchColumn, ScanLayout};
+use self::window_limit::WindowLimit;
 use crate::math::{cast, difference};
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::SelectPlan;
@@ -41,6 +43,7 @@ struct BatchReader {
     layout: ScanLayout,
     /// `None` once the last batch has come.
     leaf: Option<Arc<Leaf>>,
+    limit: WindowLimit,
     batch: RowBatch,
     next_row: usize,
     /// For each series of the batch that has been seen, the start of its values in `tag_values`.
@@ -90,8 +93,15 @@ impl RowSource for MeasurementScan {
 
 impl BatchReader {
     fn new(layout: ScanLayout, leaf: Leaf) -> Self {
-        let leaf = Some(Arc::new(leaf));
-        Self { layout, leaf, batch: RowBatch::default(), next_row: 0, seen: Vec::new(), tag_values: Vec::new() }
+        Self {
+            layout,
+            limit: WindowLimit::of(&leaf),
+            leaf: Some(Arc::new(leaf)),
+            batch: RowBatch::default(),
+            next_row: 0,
+            seen: Vec::new(),
+            tag_values: Vec::new(),
+        }
     }
 
     fn forget_series(&mut self) {
@@ -112,10 +122,21 @@ impl BatchReader {
             let Some(tags) = self.seen[series].or_else(|| self.admit(series, &key, plan)) else { break };
             self.next_row = row + 1;
             let ScanLayout { columns, filter, tested, driving, .. } = &self.layout;
+            let place = plan.frame.flip(self.batch.times[row]);
             if driving.as_ref().is_none_or(|fields| fields.iter().any(|at| !self.cell(*at, row).is_null()))
                 && filter.holds(&|column| self.value(&tested[column], row, tags))
+                && !self.limit.is_repeated(&key, place)
             {
                 part.push(self.time(row, plan), columns.iter().map(|column| self.value(column, row, tags)));
+            }
+            if let WindowLimit::Checked(_) = self.limit {
+                let mut results = columns.iter().filter(|column| **column != BatchColumn::Missing);
+                let lacks_result = results.any(|column| self.value(column, row, tags).is_null());
+                if let Some(whole) = self.limit.count(&key, place, lacks_result) {
+                    self.leaf = Some(Arc::new(whole));
+                    self.next_row = self.batch.len();
+                    break;
+                }
             }
         }
         part

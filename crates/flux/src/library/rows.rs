@@ -70,7 +70,18 @@ fn tail(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         }
         Ok(progress.is_last.then(|| kept.slice(kept.rows.saturating_sub(needed)..kept.rows.saturating_sub(offset))))
     });
-    piped(machine, arguments, step.in_order())
+    let enough = last_rows(machine, arguments.tables()?, needed)?;
+    machine.graph()?.step(&enough, step.in_order()).map(Value::Tables)
+}
+
+/// Returns tables that end in the same `count` rows. Stored series are read from their newest row on.
+fn last_rows(machine: &mut Machine<'_>, tables: &Tables, count: usize) -> Result<Tables> {
+    let Some(source) = tables.open_source().filter(|source| source.group.is_none()) else { return Ok(tables.clone()) };
+    let newest = Tables::stored(Source { descending: true, rows_max: Some(count.max(1)), ..source.clone() });
+    let by_time = SortOrder { name: "tail", columns: vec!["_time".into()], is_descending: false };
+    let mut sorted = machine.graph()?.step(&newest, by_time.step(usize::MAX))?;
+    sorted.facts.is_by_time = true;
+    Ok(sorted)
 }
 
 fn sample(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {

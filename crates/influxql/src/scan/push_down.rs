@@ -79,7 +79,10 @@ pub(super) fn plan_scan(
             builder = builder.group_limit(limit_at(select.rows.end));
         } else if let Some((window, borders)) = shard_windows(select) {
             if is_alone && let Some(picks) = layout.fold_on_shards(select) {
-                builder = builder.picks(picks).window(window).borders(borders);
+                // A transformation may take any number of windows for one row.
+                let is_row_a_window = frame.windows.is_some() && prepared.transformations.is_empty();
+                let windows_max = limit_at(select.rows.end).filter(|_| is_row_a_window);
+                builder = builder.picks(picks).window(window).borders(borders).group_limit(windows_max);
             } else if let Some(candidates) = layout.candidates(select) {
                 hints = PlanHints { candidates, window, borders, groups_max };
             }

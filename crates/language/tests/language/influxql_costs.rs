@@ -122,6 +122,29 @@ fn a_scan_ends_at_the_limit() {
 }
 
 #[test]
+fn shards_send_only_the_windows_that_a_limit_takes() {
+    for (clauses, rows) in [
+        ("GROUP BY time(2s) ORDER BY time DESC LIMIT 5", 5),
+        ("GROUP BY time(2s) fill(none) LIMIT 2 OFFSET 1", 3),
+        ("GROUP BY time(2s), host fill(linear) LIMIT 2", 8),
+    ] {
+        let text = format!("SELECT max(a), count(a) FROM m WHERE time < 100s {clauses}");
+        assert_eq!(cost(&hosts(400), &text, WAYS[0]).rows, rows, "{text}");
+    }
+}
+
+#[test]
+fn a_call_whose_first_result_lies_behind_the_limit_still_fills_its_windows() {
+    let world = World::load("m,host=x a=1 0\nm,host=x a=2 1\nm,host=x a=3,b=1 2\nm,host=y a=4,b=1 0");
+    let text = "SELECT max(a), count(b) FROM m WHERE time >= 0s AND time < 3s GROUP BY time(1s), host LIMIT 2";
+    let expected = answer_of(influxql, &world, text, WAYS[2]);
+    assert!(expected.contains("[[0,1,0],") && expected.contains("[[0,4,1],"), "{expected}");
+    for way in WAYS {
+        assert_eq!(answer_of(influxql, &world, text, way), expected, "{way:?}");
+    }
+}
+
+#[test]
 fn long_chains_of_tag_values_are_tested_by_shards() {
     for (comparison, between, rows) in [("=", " OR ", 30), ("!=", " AND ", 10)] {
         let chain: Vec<_> = (1..=5_000).map(|host| format!("host {comparison} '{host}'")).collect();

@@ -39,6 +39,7 @@ pub(crate) const STEPS: &[&str] = &[
     r#"sort()"#,
     r#"limit(n: 2)"#,
     r#"limit(n: 1, offset: 1)"#,
+    r#"tail(n: 1, offset: 1)"#,
     r#"count()"#,
     r#"sum()"#,
     r#"mean()"#,
