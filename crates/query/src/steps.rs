@@ -21,6 +21,7 @@ mod plan; // checked queries
 mod plan_bytes; // encoding of plans
 mod plan_text; // plans for people
 mod samples; // samples of the series that is being read
+mod shared_windows; // windows of series with the same times
 mod sliding; // a function at one step after the other
 mod state; // state of a function, in parts
 mod trend; // the line through samples

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::{Class, Env, deadline, real};
-use meridian_query::{Aggregate, MatchOp, Matcher, Plan};
+use meridian_query::{Across, Aggregate, Grid, MatchOp, Matcher, Plan, SeriesFunction, StepPlan, StepQuery};
 use meridian_types::{FieldType, TimeRange};
 
 use crate::held_work::HeldWork;
@@ -124,8 +124,33 @@ async fn a_split_scan_has_the_same_answer() {
         assert!(!expected.is_empty() && split.table.read(&plan).await == expected, "{plan:?}");
         until_metric(&split.env, &split.node, "scans_split_total", |count| count == splits).await;
     }
+    for (across, splits) in [None, Some(Across::Sum), Some(Across::Top(3))].into_iter().zip(5..) {
+        let plan = rates(across);
+        let expected = whole.table.read_steps(&plan).await;
+        assert!(!expected.is_empty() && split.table.read_steps(&plan).await == expected, "{across:?}");
+        until_metric(&split.env, &split.node, "scans_split_total", |count| count == splits).await;
+    }
     until_metric(&whole.env, &whole.node, "scans_split_total", |count| count == 0).await;
     until_metric(&split.env, &split.node, "scan_memory_bytes", |held| held == 0).await;
     whole.stop().await;
     split.stop().await;
+}
+
+/// Returns the plan for rates over the first 2,100 nanoseconds.
+fn rates(across: Option<Across>) -> Arc<StepPlan> {
+    let grid = Grid { first: 100, every: 100, count: 21, reach: 150 };
+    let source = Plan::builder("m", grid.range()).fields([("v".to_owned(), FieldType::F64)]);
+    let query = StepQuery {
+        sources: vec![Arc::new(source.build().expect("valid"))],
+        grid,
+        function: SeriesFunction::Rate,
+        ahead: 0.0,
+        across,
+        group_by: Vec::new(),
+        without: false,
+        by_source: false,
+        order: Vec::new(),
+        epochs: Vec::new(),
+    };
+    Arc::new(StepPlan::new(query).expect("valid"))
 }

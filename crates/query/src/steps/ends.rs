@@ -143,15 +143,25 @@ impl<Drops: AsRef<[f64]>> Ends<Drops> {
             difference = self.before_drops.as_ref().iter().fold(difference, |sum, value| sum + value);
         }
         let counter = is_counter.then_some((self.first.1, difference));
-        let mut factor = grid.extrapolation(step, (self.first.0, self.last.0), self.count, counter);
-        if function == SeriesFunction::Rate {
-            factor /= grid.reach as f64 / SECOND;
-        }
-        Some(difference * factor)
+        Some(difference * grid.factor(function, step, (self.first.0, self.last.0), self.count, counter))
     }
 }
 
 impl Grid {
+    /// Returns the [extrapolation](Grid::extrapolation), which for a rate is that to one second.
+    #[inline(always)]
+    pub(super) fn factor(
+        &self,
+        function: SeriesFunction,
+        step: usize,
+        ends: (i64, i64),
+        count: u64,
+        counter: Option<(f64, f64)>,
+    ) -> f64 {
+        let factor = self.extrapolation(step, ends, count, counter);
+        if function == SeriesFunction::Rate { factor / (self.reach as f64 / SECOND) } else { factor }
+    }
+
     /// Returns the factor that extends the difference between the first and the last of `count` samples to the span of
     /// a step. It is extended to an end of the span if the samples reach near to it, and by half the average distance
     /// of two samples otherwise. A `counter`, given by its first value and the difference, is never extended to a time

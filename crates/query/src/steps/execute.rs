@@ -12,6 +12,7 @@ use super::cells::Cells;
 use super::fragment::FragmentSlice;
 use super::plan::GroupKey;
 use super::samples::Samples;
+use super::shared_windows::SharedWindows;
 use super::sliding::{StepValue, slide};
 use crate::condition::Filter;
 use crate::place::pairs_of;
@@ -30,6 +31,7 @@ pub struct StepExecution {
     /// True if that series has deltas.
     has_deltas: bool,
     samples: Samples,
+    windows: SharedWindows,
     /// Buffer for the values of one series.
     values: Vec<StepValue>,
     /// Groups by [`StepPlan::group_bytes`]. They go into the answer at the end.
@@ -48,6 +50,7 @@ impl StepExecution {
             open: None,
             has_deltas: false,
             samples: Samples::new(plan.function),
+            windows: SharedWindows::default(),
             values: Vec::new(),
             groups: Map::default(),
             fragments: FragmentSlice::default(),
@@ -124,11 +127,11 @@ impl StepExecution {
         self.values.clear();
         let mut from = steps.start;
         for run in plan.crossing_runs(steps.clone()) {
-            slide(&self.samples, plan.ahead, &plan.grid, from..run.start, &mut self.values);
+            slide(&self.samples, plan.ahead, &plan.grid, from..run.start, &mut self.windows, &mut self.values);
             from = run.end;
             self.fragments.push(&(self.source, key.clone()), &self.samples, &plan.grid, run)?;
         }
-        slide(&self.samples, plan.ahead, &plan.grid, from..steps.end, &mut self.values);
+        slide(&self.samples, plan.ahead, &plan.grid, from..steps.end, &mut self.windows, &mut self.values);
         self.samples.forget_up_to(if *next < plan.grid.count { plan.grid.start(*next) } else { i64::MAX });
         if self.values.is_empty() {
             return Ok(());

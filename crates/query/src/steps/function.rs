@@ -128,6 +128,11 @@ impl SeriesFunction {
         if self.of_deltas() != self && key.tag(TEMPORALITY_TAG) == DELTA { self.of_deltas() } else { self }
     }
 
+    /// True if it extends the difference of the first and the last sample to the whole span.
+    pub(super) fn is_difference(self) -> bool {
+        matches!(self, Self::Rate | Self::Increase | Self::Delta)
+    }
+
     pub(super) fn needs_squares(self) -> bool {
         matches!(self, Self::StdDev | Self::StdVar)
     }

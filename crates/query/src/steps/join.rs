@@ -9,6 +9,7 @@ use super::cells::Cells;
 use super::fragment::{Fragment, SampleRun, check_crossing_bytes};
 use super::plan::GroupKey;
 use super::samples::Samples;
+use super::shared_windows::SharedWindows;
 use super::sliding::{StepValue, slide, slide_states};
 use super::state::SeriesState;
 use super::{SeriesFunction, StepPlan};
@@ -142,7 +143,7 @@ fn slid_values(
     for steps in starts.zip(ends).flat_map(|(start, end)| plan.crossing_runs(start..end)) {
         let skipped = steps.start - plan.crossing_before(steps.start);
         let known = values.len();
-        slide(&samples, plan.ahead, &plan.grid, steps, &mut values);
+        slide(&samples, plan.ahead, &plan.grid, steps, &mut SharedWindows::default(), &mut values);
         values[known..].iter_mut().for_each(|(step, _)| *step -= skipped);
     }
     values

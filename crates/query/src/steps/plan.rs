@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meridian_types::{FieldType, SeriesKey, limits};
 
+use super::answer::VALUES_MAX;
 use super::state::StateKind;
 use super::{Across, Grid, SeriesFunction};
 use crate::place::{Group, pairs_of};
@@ -117,6 +118,14 @@ impl StepPlan {
             && self.crossing.is_empty()
     }
 
+    /// True if so many series may be run in parts. An answer has no slices, so all parts together must stay within the
+    /// limit on the values of one shard.
+    pub fn can_split(&self, series: usize) -> bool {
+        let is_one_column = self.across.is_some_and(|across| !across.keeps_many()) && !self.without;
+        let columns = if is_one_column && self.group_by.is_empty() { 1 } else { series };
+        self.crossing.is_empty() && columns.saturating_mul(self.grid.count) <= VALUES_MAX
+    }
+
     /// Returns the number of steps whose windows lie in several epochs.
     pub fn crossing_steps(&self) -> usize {
         self.crossing.len()
@@ -144,7 +153,7 @@ impl StepPlan {
     /// Returns the place of the group that has these tags, for a source.
     pub(super) fn place(&self, tags: Group, source: u32) -> GroupKey {
         let value = |tag: &String| {
-            let found = tags.chunks_exact(2).find(|pair| pair[0] == *tag);
+            let found = tags.as_chunks::<2>().0.iter().find(|pair| pair[0] == *tag);
             found.map(|pair| pair[1].clone()).unwrap_or_default()
         };
         GroupKey { order: self.order.iter().map(value).collect(), tags, source: self.source_of_group(source) }

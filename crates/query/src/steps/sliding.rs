@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
-use super::ends::Ends;
 use super::many::{of_rank, rank};
 use super::samples::Samples;
+use super::shared_windows::SharedWindows;
 use super::state::{SeriesState, StateKind, value_of_moments};
 use super::{Across, Grid, SeriesFunction};
 use crate::ExecError;
@@ -28,24 +28,27 @@ impl SeriesFunction {
         let mut columns = Samples::new(self);
         columns.extend(samples.iter().copied());
         let mut found = Vec::new();
-        slide(&columns, ahead, grid, 0..grid.count, &mut found);
+        slide(&columns, ahead, grid, 0..grid.count, &mut SharedWindows::default(), &mut found);
         found
     }
 }
 
 /// Appends the values at some steps.
-pub(super) fn slide(samples: &Samples, ahead: f64, grid: &Grid, steps: Range<usize>, out: &mut Vec<StepValue>) {
+pub(super) fn slide(
+    samples: &Samples,
+    ahead: f64,
+    grid: &Grid,
+    steps: Range<usize>,
+    shared: &mut SharedWindows,
+    out: &mut Vec<StepValue>,
+) {
     if steps.is_empty() {
         return;
     }
     let function = samples.function;
-    let windows = samples.windows(*grid, steps);
+    let windows = samples.windows(*grid, steps.clone());
     match StateKind::of(function) {
-        StateKind::Ends => windows.for_each(|(step, rows)| {
-            if let Some(value) = Ends::of(samples, &rows).value(function, grid, step) {
-                out.push((step, value));
-            }
-        }),
+        StateKind::Ends => shared.slide(samples, grid, steps, out),
         StateKind::Extreme => {
             let order = if function == SeriesFunction::Min { Across::Bottom(1) } else { Across::Top(1) };
             let ranks = samples.values.iter().map(|value| rank(order, *value)).collect();
@@ -76,7 +79,7 @@ pub(super) fn slide_states(
     let kind = StateKind::of(samples.function);
     if kind == StateKind::Extreme {
         let mut values = Vec::new();
-        slide(samples, 0.0, grid, steps, &mut values);
+        slide(samples, 0.0, grid, steps, &mut SharedWindows::default(), &mut values);
         return values.into_iter().try_for_each(|(step, value)| take(step, SeriesState::Extreme(value)));
     }
     let mut sums = (kind == StateKind::Moments).then(SlidingMoments::default);

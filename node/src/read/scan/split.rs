@@ -7,18 +7,15 @@ use meridian_env::{Class, Work};
 use super::plan::ScanPlan;
 
 /// Returns the number of threads that each of a scan's `shards` may take now.
-pub(super) fn parts_max(work: &dyn Work, plan: &ScanPlan, shards: usize) -> usize {
-    match plan {
-        ScanPlan::Rows(_) => work.idle(Class::LongScan).min(work.threads()).div_ceil(shards).max(1),
-        // Such an answer has no slices, so each part could take as much memory as the whole.
-        ScanPlan::Steps(_) => 1,
-    }
+pub(super) fn parts_max(work: &dyn Work, shards: usize) -> usize {
+    work.idle(Class::LongScan).min(work.threads()).div_ceil(shards).max(1)
 }
 
 /// Splits a view into parts that are each worth a thread. Returns `None` if there are not two of them.
-pub(super) fn split(work: &dyn Work, view: &View, parts_max: usize) -> Option<Vec<View>> {
+pub(super) fn split(work: &dyn Work, plan: &ScanPlan, view: &View, parts_max: usize) -> Option<Vec<View>> {
     let mut count = parts_max.min(view.series_count());
-    if count < 2 || !is_long(work, view) {
+    let is_too_large = matches!(plan, ScanPlan::Steps(plan) if !plan.can_split(view.series_count()));
+    if count < 2 || is_too_large || !is_long(work, view) {
         return None;
     }
     while count >= 2 {
