@@ -51,6 +51,8 @@ pub(crate) enum Measure {
     ActiveSeries,
     /// CPU time, memory and disk space for the metrics in --recordings, against VictoriaMetrics.
     RealMetrics,
+    /// The queries of --dashboard over the same metrics, against VictoriaMetrics and Prometheus.
+    RealPanels,
     /// The same metrics at a steady rate into separate processes, against VictoriaMetrics.
     Steady,
     /// The same metrics with five minutes between their scrapes, against scrapes that follow each other.

@@ -109,12 +109,15 @@ pub(crate) struct Args {
     /// The VictoriaMetrics to compare with, in place of the one on the PATH.
     #[arg(long, value_name = "PATH")]
     victoria_metrics: Option<PathBuf>,
-    /// The Prometheus that checks the answers of `promql`, in place of the installed one.
+    /// The Prometheus that checks the answers of `promql` and `real-panels`, in place of the installed one.
     #[arg(long, value_name = "PATH")]
     prometheus: Option<PathBuf>,
-    /// The folder that benches/record-metrics has filled, for `real-metrics`, `steady` and `rare-scrapes`.
+    /// The folder that benches/record-metrics has filled, for the measures that replay it.
     #[arg(long, value_name = "FOLDER")]
     recordings: Option<PathBuf>,
+    /// A Grafana dashboard for node exporters as JSON, for `real-panels`.
+    #[arg(long, value_name = "FILE")]
+    dashboard: Option<PathBuf>,
     /// A folder with a folder of files for each set of sensor data, for `sensor-files`.
     #[arg(long, value_name = "FOLDER")]
     sensor_files: Option<PathBuf>,
@@ -249,6 +252,7 @@ async fn run(
         Measure::Promql => prometheus::promql(env, args, program).await?,
         Measure::ActiveSeries => prometheus::active_series(env, args, program).await?,
         Measure::RealMetrics => prometheus::real_metrics(env, args, program).await?,
+        Measure::RealPanels => prometheus::real_panels(env, args, program).await?,
         Measure::Steady => return Ok(prometheus::steady(env, args, program, report).await?),
         Measure::RareScrapes => vec![prometheus::rare_scrapes(env, args, program).await?],
         Measure::Threads => vec![baseline::threads(env, program, parent, effort).await?],

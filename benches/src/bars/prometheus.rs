@@ -2,6 +2,7 @@
 
 mod dashboard; // the queries, their check and their times
 mod fleet; // series, and their requests
+mod real_panels; // the queries of a Grafana dashboard over recorded scrapes
 mod recording; // recorded scrapes, and their requests
 mod replayed; // the measurements with these
 mod steady; // the same with separate processes, at a steady rate
@@ -20,6 +21,7 @@ use crate::drive::DriveError;
 use crate::pace::{Batch, Pace};
 use crate::servers::{Product, Server};
 use fleet::{Fleet, SCRAPES_PER_HOUR};
+pub(super) use real_panels::real_panels;
 pub(super) use replayed::real_metrics;
 pub(super) use steady::{rare_scrapes, steady};
 
@@ -114,8 +116,7 @@ pub(super) async fn active_series(env: &Env, args: &Args, program: &Path) -> Clu
 /// Compares the latency of the queries of a dashboard.
 pub(super) async fn promql(env: &Env, args: &Args, program: &Path) -> ClusterResult<Vec<Figure>> {
     let effort = MetricsEffort::of(args);
-    let oracle = find_peer(Product::Prometheus, args.prometheus.as_deref())?;
-    let oracle = Server::start(env, Product::Prometheus, &oracle, &args.bench.parent()).await?;
+    let oracle = start_prometheus(env, args).await?;
     let servers = start_both(env, args, program).await?;
     // The first step looks back for an hour.
     let start = start_ms(env, effort.hours + 1);
@@ -130,11 +131,17 @@ pub(super) async fn promql(env: &Env, args: &Args, program: &Path) -> ClusterRes
             write(env, &servers, &others.requests(together)?).await?;
         }
     }
-    let panels = dashboard::checked_panels(env, &servers[0], &oracle, queried.end_ms() / 1_000, effort.hours).await?;
-    let peers = format!("{}; checked by {}", version(&servers[1]), version(&oracle));
+    let end_seconds = queried.end_ms() / 1_000;
+    let panels = dashboard::generated_panels(env, [&servers[0], &oracle], end_seconds, effort.hours).await?;
     drop(oracle);
     check_counts(&servers, &[&queried, &others]).await?;
-    dashboard::figures(env, &servers, &panels, effort.executions, &peers).await
+    let keys = ["promql_mean_ratio", "promql_worst_ratio"];
+    Ok(dashboard::figures(env, servers.each_ref(), &panels, effort.executions, keys).await?.into())
+}
+
+async fn start_prometheus(env: &Env, args: &Args) -> ClusterResult<Server> {
+    let program = find_peer(Product::Prometheus, args.prometheus.as_deref())?;
+    Ok(Server::start(env, Product::Prometheus, &program, &args.bench.parent()).await?)
 }
 
 /// Starts Meridian and VictoriaMetrics, and returns them in this order.

@@ -4,8 +4,8 @@ use meridian_trial::bars::Bar;
 
 use super::measure::Measure::{
     self, ActiveSeries, Agents, Backup, Baseline, Cold, Engine, Failover, Follow, Isolation, Latency, Lines, Million,
-    Promql, Queries, RareScrapes, RealMetrics, RemoteWrite, Security, SensorFiles, Silence, Sql, Steady, Sustained,
-    Threads,
+    Promql, Queries, RareScrapes, RealMetrics, RealPanels, RemoteWrite, Security, SensorFiles, Silence, Sql, Steady,
+    Sustained, Threads,
 };
 
 /// All bars, in the order in which they are measured.
@@ -65,6 +65,10 @@ pub(super) const BARS: &[Bar<Measure>] = &[
     Bar::at_most(RealMetrics, "own_cpu_ratio", "Prometheus' own metrics: CPU by VictoriaMetrics'", 0.7, 0.5),
     Bar::at_most(RealMetrics, "own_bytes_ratio", "the same: bytes a sample and copy", 0.75, 0.6),
     Bar::at_most(RealMetrics, "node_memory_ratio", "node exporters: memory by VictoriaMetrics'", 1.0, 0.7),
+    Bar::at_most(RealPanels, "panels_mean_ratio", "real panels: latency by VictoriaMetrics', mean", 0.6, 0.5),
+    Bar::at_most(RealPanels, "panels_worst_ratio", "the same of the worst query", 1.1, 1.0),
+    Bar::at_most(RealPanels, "panels_prometheus_mean_ratio", "real panels: latency by Prometheus', mean", 1.0, 0.5),
+    Bar::at_most(RealPanels, "panels_prometheus_worst_ratio", "the same of the worst query", 2.0, 1.0),
     Bar::at_most(Steady, "steady_cpu_ratio", "steady node exporters: CPU by VictoriaMetrics'", 0.7, 0.5),
     Bar::at_most(Steady, "steady_threads_cpu_ratio", "the same with the threads of eight cores", 0.7, 0.5),
     Bar::at_most(Steady, "steady_memory_ratio", "the same with 400 hosts: memory", 1.2, 1.0),

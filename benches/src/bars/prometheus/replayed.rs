@@ -46,15 +46,18 @@ pub(super) fn read_recording(env: &Env, args: &Args, name: &str, scrapes: usize)
     let folder = args.recordings.as_deref().ok_or("give --recordings FOLDER, which benches/record-metrics fills")?;
     let file = &folder.join(name);
     let named = |error: String| format!("{}: {error}", file.display());
-    let bytes = env.disk.open(file, Open::Read).and_then(|open| env.disk.read(file, open.len()?));
-    let recording =
-        Recording::parse(&String::from_utf8(bytes.map_err(|error| named(error.to_string()))?)?).map_err(named)?;
+    let recording = Recording::parse(&read_text(env, file)?).map_err(named)?;
     match recording.scrapes {
         found if found < scrapes => {
             Err(named(format!("{found} scrapes, and {scrapes} are needed: record more")).into())
         }
         _ => Ok(recording),
     }
+}
+
+pub(super) fn read_text(env: &Env, file: &Path) -> ClusterResult<String> {
+    let bytes = env.disk.open(file, Open::Read).and_then(|open| env.disk.read(file, open.len()?));
+    Ok(String::from_utf8(bytes.map_err(|error| format!("{}: {error}", file.display()))?)?)
 }
 
 /// Counts all work from the first request to the last flush, also that of new series and of compactions.
