@@ -49,6 +49,7 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Mutant::ForgetTooEarly => command.args(story("a-full-node-leaves")),
         Mutant::StaleRead => command.args(story("old-leader-serves-stale-reads")),
         Mutant::StaleMap => command.args(story("followers-know-a-field-first")),
+        Mutant::TrustCachedTags => command.args(story("another-router-adds-a-tag")),
         Mutant::RaiseTooEarly => command.args(story("upgrade")),
         Mutant::FormTwice => command.args(story("a-move-loses-its-leader")),
         Mutant::StartTheMovedAgain => command.args(story("a-moved-copy-wakes-up")),

@@ -242,6 +242,7 @@ impl StoryRunner {
             | Action::Stop { .. }
             | Action::ReadEverything { .. }
             | Action::Read { .. }
+            | Action::CountColumns { .. }
             | Action::Ask { .. }
             | Action::Leave { .. }
             | Action::Upgrade { .. }

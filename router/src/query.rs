@@ -6,6 +6,7 @@
 
 mod admission; // the queue, and the list of running queries
 mod answer_channel; // parts of an answer, its end and its timeout
+mod cached_tags; // tags that a query assumes until the shards confirm them
 mod cardinality; // the largest counts of series and tag values
 mod checked_map; // the newest map, asked for while the query runs
 mod count; // count of the rows of a delete
@@ -48,6 +49,7 @@ use crate::tags::TagChecker;
 use crate::write::WritePath;
 use admission::{QueryAdmission, QueryTicket};
 use answer_channel::{AnswerSender, answer_channel};
+use cached_tags::{AssumedTags, TagCache};
 use checked_map::CheckedMap;
 use log::{QueryLog, QueryUsage};
 use shard_pruning::shards_to_ask;
@@ -92,6 +94,7 @@ pub(crate) struct QueryService {
     /// Memory of the queries in all languages.
     pub(crate) memory: Arc<MemoryPool>,
     slots: QuerySlots,
+    tag_cache: TagCache,
 }
 
 /// A query of any kind.
@@ -135,6 +138,7 @@ impl QueryService {
             budget: budget.queries,
             memory,
             slots,
+            tag_cache: TagCache::default(),
         }
     }
 
@@ -220,13 +224,14 @@ struct QueryDriver<'a, T> {
     parts: &'a AnswerSender<T>,
     usage: &'a QueryUsage,
     map: CheckedMap<'a>,
+    assumed_tags: AssumedTags,
     /// Slots of the databases that have a limit on queries.
     slots: Vec<QuerySlot>,
     /// The memory of the current attempt.
     handle: QueryHandle,
     /// False if no newer map could change the answer, so that the catalogue need not be asked.
     needs_newest_map: bool,
-    /// True if the attempt was stopped because its map was old.
+    /// True if the attempt was stopped because its map or its tags were old.
     was_old: bool,
     has_sent: bool,
     /// True once a statement has changed something, and while one is at it.
@@ -243,6 +248,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     ) -> Self {
         Self {
             map: CheckedMap::at_hand(&service.panics, &context),
+            assumed_tags: AssumedTags::default(),
             slots: Vec::new(),
             handle: QueryHandle::new(Arc::clone(&service.memory)),
             needs_newest_map: true,
@@ -287,8 +293,8 @@ impl<'a, T: Send> QueryDriver<'a, T> {
             let lacked_memory = self.handle.was_refused();
             self.note_memory();
             self.handle = QueryHandle::new(Arc::clone(&self.service.memory));
-            // An answer without parts, and a failure, may come of an old map as well.
-            if std::mem::take(&mut self.was_old) || self.needs_newest_map && !self.map.is_newest().await? {
+            // An answer without parts, and a failure, may come of an old map or of old tags as well.
+            if std::mem::take(&mut self.was_old) || !self.is_current().await? {
                 continue;
             }
             match outcome {
@@ -345,7 +351,10 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         if shards.is_empty() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
-        let cluster = &self.context.cluster;
+        let assumption =
+            sources.first().and_then(|one| self.assumed_tags.covered_by(database.id, one.borrow(), &shards));
+        let scanning_tags = assumption.map(|_| self.context.cluster.scanning_tags());
+        let cluster = scanning_tags.as_ref().unwrap_or(&self.context.cluster);
         let plan = Bytes::from(plan);
         let mut scans = if !self.needs_newest_map {
             // Nobody asks the catalogue, so only the shards can tell of a resize.
@@ -357,6 +366,9 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         } else {
             cluster.scan(&self.context(), &shards, database.id, &plan).await?
         };
+        if let Some(assumption) = assumption {
+            self.assumed_tags.confirm(assumption, &scans);
+        }
         for scan in &mut scans {
             scan.lift_deadline();
             scan.count_bytes_in(&self.usage.bytes_read);
@@ -364,9 +376,14 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         Ok(scans)
     }
 
-    /// Stops the attempt if its map is old. The newest map has every field that was acknowledged before the query.
+    /// True if the attempt knows every field and tag that was acknowledged before the query.
+    async fn is_current(&mut self) -> Result<bool, Failure> {
+        Ok((!self.needs_newest_map || self.map.is_newest().await?) && self.are_tags_right().await)
+    }
+
+    /// Stops the attempt if its map or its tags are old.
     async fn check_map(&mut self) -> Result<(), Failure> {
-        if !self.needs_newest_map || self.map.is_newest().await? {
+        if !self.was_old && self.is_current().await? {
             return Ok(());
         }
         self.was_old = true;

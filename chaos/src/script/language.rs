@@ -94,6 +94,9 @@ language! {
         /// Sends a query and demands one of the answers. With a time, a query that fails is sent again. The first
         /// answer counts.
         Read: "read" question: Question, "via" via: Numbered<'r'>, "->" answers: OneOf<Answer>, "" within: Within;
+        /// Demands so many tags and fields in the answer to InfluxQL's `SELECT *`.
+        CountColumns: "count the columns of" measurement: Measurement, "via" via: Numbered<'r'>, "->" columns: Count,
+            "" within: Within;
         /// Sends a query and goes on without its answer.
         Ask: "ask" question: Question, "via" via: Numbered<'r'>, "as" name: Name;
         /// Drops a query before it is answered.

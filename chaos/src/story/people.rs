@@ -15,7 +15,9 @@ use meridian_trial::{ClientOutcome, TrialError, call};
 use meridian_types::{ClusterVersion, Failure, Kind, Value};
 use tokio::task::{JoinHandle, spawn_local};
 
-use super::request::{DATABASE, Request, RequestOutcome, address, key_of, request, select, send, spread, statement};
+use super::request::{
+    DATABASE, Request, RequestOutcome, address, count_columns, key_of, request, select, send, spread, statement,
+};
 use super::told::{ClientChange, ClientHistory, Key, Rows, unlike};
 use super::{LOOK_EVERY, StoryError};
 use crate::checks::META;
@@ -124,6 +126,16 @@ impl StoryClients {
             Action::Stop { name, acked } => self.stop(name, acked.0).await,
             Action::ReadEverything { via, within } => self.read_everything(*via, within).await,
             Action::Read { question, via, answers, within } => self.read(question, *via, answers, within).await,
+            Action::CountColumns { measurement, via, columns: expected, within } => {
+                let until = self.until(within);
+                loop {
+                    match count_columns(&self.env, *via, &measurement.0).await {
+                        Ok(count) if count == expected.0 => return self.in_time(within, until),
+                        Ok(count) => return Err(unlike(format!("it is {count}")).into()),
+                        Err(failure) => self.again_before(until, &failure).await?,
+                    }
+                }
+            }
             Action::Ask { question, via, name } => {
                 let (env, select, via) = (self.env.clone(), self.select(question), address(*via));
                 let asking = async move { drop(call::query(&env, connect(&env, &via), select).await) };

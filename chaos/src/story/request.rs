@@ -104,14 +104,28 @@ pub(super) fn statement(change: &Change) -> Option<Request> {
         Change::NewDefault { .. } => format!("CREATE RETENTION POLICY new ON {DATABASE} DURATION INF DEFAULT"),
         _ => return None,
     };
+    Some(Request::Statement(influxql(text)))
+}
+
+fn influxql(text: String) -> v1::AskRequest {
     let language = v1::Language::Influxql.into();
-    Some(Request::Statement(v1::AskRequest {
-        database: DATABASE.into(),
-        language,
-        text,
-        strict: true,
-        ..Default::default()
-    }))
+    v1::AskRequest { database: DATABASE.into(), language, text, strict: true, ..Default::default() }
+}
+
+/// Returns the number of tags and fields in the header of a measurement's rows.
+pub(super) async fn count_columns(env: &Env, via: Numbered<'r'>, measurement: &str) -> Result<u64, Failure> {
+    /// The header begins with `name,tags,time`.
+    const OTHER_COLUMNS: usize = 3;
+    let mut client = DataClient::new(connect(env, &address(via)));
+    let first_part = async {
+        let mut replies = client.ask(influxql(format!("SELECT * FROM {measurement}"))).await?.into_inner();
+        replies.message().await.map(tonic::Response::new)
+    };
+    let part = call::call(env, first_part).await?.unwrap_or_default().part;
+    Ok(String::from_utf8_lossy(&part)
+        .lines()
+        .next()
+        .map_or(0, |line| line.split(',').skip(OTHER_COLUMNS).count() as u64))
 }
 
 /// Sends a change once.

@@ -163,6 +163,12 @@ impl CountedCluster {
         counts
     }
 
+    /// Creates a database that is sharded by host.
+    pub(crate) async fn create_sharded(&self, name: &str) {
+        let request = v1::CreateDatabaseRequest { name: name.into(), shard_by: vec!["host".into()], ..<_>::default() };
+        AdminClient::new(connect(&self.env, "router:7171")).create_database(request).await.expect("the name is new");
+    }
+
     async fn form(&self) {
         let env = &self.env;
         let init = v1::InitClusterRequest { nodes: 3, shards: 8, replication: 3, if_absent: true };

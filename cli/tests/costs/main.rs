@@ -12,6 +12,7 @@ mod sql_worker; // runs SQL in step with the simulation
 use std::time::Duration;
 
 use futures::future::join_all;
+use meridian_trial::DATABASE;
 
 use self::Counter::{Allocations, Entries, LiveBytes, Polls, SocketWrites, Syncs};
 use crate::cluster::{CountedCluster, Counts, WINDOW};
@@ -52,10 +53,15 @@ const INFLUXQL_QUERY: Budget = Budget {
     rows: Some(QUERY_ROWS),
     limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 11.0), (Polls, 41.0), (Allocations, 735.0)],
 };
+const ONE_SHARD_QUERY: Budget = Budget {
+    work: "a short query of one shard",
+    rows: Some(QUERY_ROWS),
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 9.5), (Polls, 34.0), (Allocations, 560.0)],
+};
 const SQL_QUERY: Budget = Budget {
     work: "a short query in SQL",
     rows: Some(QUERY_ROWS),
-    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 32.5), (Polls, 69.0), (Allocations, 4_700.0)],
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 4_550.0)],
 };
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
@@ -110,12 +116,13 @@ fn common_work_stays_within_its_budget() {
         let measured = [
             (IDLE_SECOND, cluster.idle_second.clone()),
             (SMALL_WRITES, small_writes(&cluster, &client).await),
-            (INFLUXQL_QUERY, query(&cluster, &client, "/query").await),
-            (SQL_QUERY, query(&cluster, &client, "/api/v3/query_sql").await),
+            (INFLUXQL_QUERY, query(&cluster, &client, "/query", DATABASE).await),
+            (SQL_QUERY, query(&cluster, &client, "/api/v3/query_sql", DATABASE).await),
             (REMOTE_WRITE, remote_write(&cluster, &client).await),
             (SERIES_IN_MEMORY, series_in_memory(&cluster, &client).await),
             (STEADY_REMOTE_WRITE, steady_remote_write(&cluster, &client).await),
             (RARE_SCRAPE, rare_scrape(&cluster, &client).await),
+            (ONE_SHARD_QUERY, one_shard_query(&cluster, &client).await),
         ];
         Vec::from_iter(measured.iter().flat_map(|(budget, counts)| budget.violations(counts)))
     });
@@ -169,9 +176,14 @@ async fn rare_scrape(cluster: &CountedCluster, client: &Client) -> Counts {
     cluster.measure(hosts, work).await
 }
 
-async fn query(cluster: &CountedCluster, client: &Client, path: &str) -> Counts {
-    client.write(requests::queried_rows()).await;
-    repeated(cluster, 50, |_| requests::short_query(path), async |request| client.query(request).await).await
+async fn query(cluster: &CountedCluster, client: &Client, path: &str, database: &str) -> Counts {
+    client.write(requests::queried_rows(database)).await;
+    repeated(cluster, 50, |_| requests::short_query(path, database), async |request| client.query(request).await).await
+}
+
+async fn one_shard_query(cluster: &CountedCluster, client: &Client) -> Counts {
+    cluster.create_sharded("sharded").await;
+    query(cluster, client, "/query", "sharded").await
 }
 
 /// Returns the cost of an operation once connections are open, series are known and buffers have grown.

@@ -58,19 +58,19 @@ pub(crate) fn small_write(sender: u32, round: u32) -> HttpRequest {
         let fields = Vec::from_iter((0..10).map(|field| format!("f{field}={}i", (host + field * round) % 100)));
         format!("cpu,host=h{host},rack=r{} {} {}\n", host % 7, fields.join(","), FIRST_SECOND + i64::from(10 * round))
     };
-    write_lines((0..SMALL_ROWS).map(line).collect())
+    write_lines(DATABASE, (0..SMALL_ROWS).map(line).collect())
 }
 
 /// Returns an hour of ten hosts. Each value ends in `.5`.
-pub(crate) fn queried_rows() -> HttpRequest {
+pub(crate) fn queried_rows(database: &str) -> HttpRequest {
     let line = |row: u32| format!("load,host=h{} level={}.5 {}\n", row % 10, row % 97, FIRST_SECOND + i64::from(row));
-    write_lines((0..10 * QUERY_ROWS).map(line).collect())
+    write_lines(database, (0..10 * QUERY_ROWS).map(line).collect())
 }
 
 /// The text is valid in InfluxQL and in SQL. The path chooses the language.
-pub(crate) fn short_query(path: &str) -> HttpRequest {
+pub(crate) fn short_query(path: &str, database: &str) -> HttpRequest {
     let text = "SELECT time, level FROM load WHERE host = 'h3' ORDER BY time".replace(' ', "+").replace('=', "%3D");
-    Request::get(format!("http://router:8086{path}?db={DATABASE}&q={text}")).body(Full::default()).expect("a valid URL")
+    Request::get(format!("http://router:8086{path}?db={database}&q={text}")).body(Full::default()).expect("a valid URL")
 }
 
 /// Returns one scrape of a host. Three quarters of the series keep their value, as those of a node exporter do.
@@ -92,8 +92,8 @@ pub(crate) fn remote_write(host: u32, scrape: u32) -> HttpRequest {
     post(&format!("/prometheus/{DATABASE}/api/v1/write"), body)
 }
 
-fn write_lines(lines: String) -> HttpRequest {
-    post(&format!("/write?db={DATABASE}&precision=s"), lines.into_bytes())
+fn write_lines(database: &str, lines: String) -> HttpRequest {
+    post(&format!("/write?db={database}&precision=s"), lines.into_bytes())
 }
 
 fn post(target: &str, body: Vec<u8>) -> HttpRequest {

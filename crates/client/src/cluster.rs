@@ -11,6 +11,7 @@ mod count; // counts of rows
 mod coverage; // reads by a map from before a resize
 pub(crate) mod delete; // deletes in one shard
 mod distance; // round trips to nodes
+mod extra_voter; // the node that is asked only to confirm a read
 mod follow; // the watch of the catalogue
 mod job_calls; // the call that jobs share
 pub(crate) mod map; // the map of the cluster
@@ -81,6 +82,8 @@ pub struct Cluster {
     pub(crate) inner: ThreadSafe<Arc<Inner>>,
     scope: Option<Arc<ReadScope>>,
     coverage: Option<Arc<Coverage>>,
+    /// True if scans also bring the tags of their measurement.
+    scans_tags: bool,
 }
 
 /// State behind all handles.
@@ -243,7 +246,7 @@ impl Cluster {
     }
 
     fn new(inner: Inner) -> Self {
-        Self { inner: ThreadSafe::new(Arc::new(inner)), scope: None, coverage: None }
+        Self { inner: ThreadSafe::new(Arc::new(inner)), scope: None, coverage: None, scans_tags: false }
     }
 
     fn start(inner: Inner, seeds: Vec<String>) -> Self {

@@ -58,6 +58,8 @@ mutants! {
     ApplyTwice = "apply-twice",
     /// A router plans queries with its cached map even if that is too old.
     StaleMap = "stale-map",
+    /// A router answers with the tags in its cache, although the shards have not confirmed them.
+    TrustCachedTags = "trust-cached-tags",
     /// A cluster begins to write formats that some of its nodes cannot read.
     RaiseTooEarly = "raise-too-early",
     /// A replica that has just moved to a node forms the group anew, with itself alone.

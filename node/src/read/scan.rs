@@ -31,6 +31,7 @@ use self::stream::stream;
 use self::turns::ShardScan;
 use super::ReadPath;
 use super::rules::{PreparedRead, ReadRules, ViewPosition, confirm_leaders, report};
+use crate::call::deadline_in;
 use crate::meta::MetaReplica;
 
 /// Limit on the bytes of the tags that a scan lists.
@@ -107,6 +108,9 @@ async fn answer(
     traced: TraceSpan,
 ) -> Result<ReplyStream, Status> {
     let rules = ReadRules::new(request.rules.as_ref());
+    if request.shards.is_empty() && request.caller_confirms {
+        return Ok(votes_alone(&reads, &request, &rules).await);
+    }
     // A long pattern takes seconds to compile, and may have to wait for a thread.
     is_working.store(true, Ordering::Relaxed);
     let plan = ScanPlan::decode(&*reads.env.work, &request.plan).await.map_err(|failure| status_of(&failure))?;
@@ -119,17 +123,15 @@ async fn answer(
     let until = reads.env.clock.now() + Duration::from_millis(request.deadline_ms.into());
     let PreparedRead { groups, staleness, unconfirmed } =
         rules.prepare(&reads.replicas, &request.shards, until).await?;
-    let held = |other: &v1::ShardRef| reads.replicas.shard(other.shard, other.incarnation).ok()?.held_vote();
-    let mut votes: Vec<_> = request.others.iter().filter_map(held).collect();
     let catalogue = if request.catalogue { read_catalogue(&reads.meta, &rules, until).await } else { None };
     let staleness = catalogue.as_ref().map_or(staleness, |read| read.staleness.max(staleness));
-    votes.extend(reads.meta.group.held_vote().filter(|_| request.catalogue));
+    let votes = held_votes(&reads, &request);
     let reader = ShardReader::new(&reads, database, &plan, groups.len(), until, &traced);
     is_working.store(true, Ordering::Relaxed);
-    let scans = read(&reader, groups, request.tags_only).inspect(|_| is_working.store(false, Ordering::Relaxed));
+    let scans = read(&reader, groups, &request).inspect(|_| is_working.store(false, Ordering::Relaxed));
     // A failed scan does not end the call. Only a confirmed leader may return the failure, and a confirmation under way
     // must not be dropped.
-    let (scans, claims, catalogue_version) = if request.others.is_empty() {
+    let (scans, claims, catalogue_version) = if request.others.is_empty() && !request.caller_confirms {
         let version = async {
             let CatalogueRead { version, unconfirmed, .. } = catalogue?;
             confirm_leaders(unconfirmed).await.ok().map(|()| version)
@@ -155,6 +157,26 @@ async fn answer(
     Ok(stream(reads.clone(), start, plan.merged(answers, request.by_columns), traced.clone()))
 }
 
+/// Answers a caller that reads from other nodes, and needs this one only to confirm them.
+async fn votes_alone(reads: &ReadPath, request: &v1::ScanRequest, rules: &ReadRules) -> ReplyStream {
+    let until = deadline_in(&reads.env, request.deadline_ms);
+    let catalogue = if request.catalogue { read_catalogue(&reads.meta, rules, until).await } else { None };
+    let start = v1::ScanStart {
+        claims: catalogue.iter().flat_map(|read| &read.unconfirmed).flat_map(UnconfirmedReads::claims).collect(),
+        votes: held_votes(reads, request),
+        catalogue_version: catalogue.map(|read| read.version),
+        ..Default::default()
+    };
+    futures::stream::iter([Ok(v1::ScanReply { start: Some(start), end: true, ..Default::default() })]).boxed()
+}
+
+/// Returns the votes of this node's replicas by which the caller confirms other nodes.
+fn held_votes(reads: &ReadPath, request: &v1::ScanRequest) -> Vec<v1::HeldVote> {
+    let held = |other: &v1::ShardRef| reads.replicas.shard(other.shard, other.incarnation).ok()?.held_vote();
+    let of_catalogue = request.catalogue.then(|| reads.meta.group.held_vote()).flatten();
+    request.others.iter().filter_map(held).chain(of_catalogue).collect()
+}
+
 /// The version of this node's catalogue, for the answer to a scan.
 struct CatalogueRead {
     version: u64,
@@ -169,16 +191,24 @@ struct ShardResults {
     tags: Option<v1::MeasurementTags>,
 }
 
-/// Reads the rows of all shards at the same time, or only their tags.
-async fn read(reader: &ShardReader<'_>, groups: Vec<Group<Shard>>, tags_only: bool) -> Result<ShardResults, Failure> {
-    if tags_only {
-        let found = try_join_all(groups.into_iter().map(|group| reader.tags(group))).await?;
-        let (positions, tags): (_, Vec<_>) = found.into_iter().unzip();
-        return Ok(ShardResults { positions, answers: Vec::new(), tags: united(tags) });
+/// Reads the rows of all shards at the same time, their tags, or both.
+async fn read(
+    reader: &ShardReader<'_>,
+    groups: Vec<Group<Shard>>,
+    request: &v1::ScanRequest,
+) -> Result<ShardResults, Failure> {
+    let mut tags = None;
+    if request.tags_only || request.with_tags {
+        let found = try_join_all(groups.iter().map(|group| reader.tags(group.clone()))).await?;
+        let (positions, of_shards): (_, Vec<_>) = found.into_iter().unzip();
+        tags = united(of_shards);
+        if request.tags_only {
+            return Ok(ShardResults { positions, answers: Vec::new(), tags });
+        }
     }
     let found = try_join_all(groups.into_iter().map(|group| reader.rows(group))).await?;
     let (positions, answers): (_, Vec<_>) = found.into_iter().unzip();
-    Ok(ShardResults { positions, answers: answers.into_iter().flatten().collect(), tags: None })
+    Ok(ShardResults { positions, answers: answers.into_iter().flatten().collect(), tags })
 }
 
 /// Unites the tags of several shards. Returns `None` if a shard has too many to list them, or all have together.

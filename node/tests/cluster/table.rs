@@ -1,12 +1,13 @@
 //! A database with the measurement `m`, its tag `host` and its float field `v`.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use meridian_client::{Cluster, Proposal, Session};
 use meridian_env::Env;
 use meridian_frame::FrameBuilder;
 use meridian_proto::v1;
-use meridian_query::{Merge, Plan, Row};
+use meridian_query::{Merge, Plan, Row, StepBatch, StepMerge, StepPlan, StepSeries};
 use meridian_types::{DatabaseId, Failure, FieldType, SeriesKey, ShardId, TimeRange, Timestamp, ValueRef};
 
 use crate::context;
@@ -66,5 +67,22 @@ impl TestTable {
             rows.extend(merge.take().expect("in order"));
         }
         rows
+    }
+
+    /// Runs a plan with steps on the first shard.
+    pub(crate) async fn read_steps(&self, plan: &Arc<StepPlan>) -> Vec<StepSeries> {
+        let scans =
+            self.cluster.scan(&context(&self.env), &self.shards[..1], self.database, &plan.encode().into()).await;
+        let mut scan = scans.expect("the shard answers").remove(0);
+        let mut merge = StepMerge::new(Arc::clone(plan), 1);
+        while let Some(batch) = scan.next().await.expect("a batch") {
+            merge.push(0, StepBatch::decode(plan, &batch).expect("a valid batch"));
+        }
+        merge.finish_input(0);
+        let mut series = Vec::new();
+        while !merge.done() {
+            series.extend(merge.take().expect("in order"));
+        }
+        series
     }
 }

@@ -109,10 +109,8 @@ impl<T: Send> QueryDriver<'_, T> {
             return Ok(None);
         }
         let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
-        let shards = database.shards_in(leaf.plan.range);
-        let context = self.context();
-        let tags = context.cluster.scan_tags(&context, &shards, database.id, &leaf.plan.encode().into()).await?;
-        Ok(tags.map(|tags| tags.into_iter().take(leaf.limit.unwrap_or(usize::MAX)).collect()))
+        let tags = self.measurement_tags(&database, &leaf.plan).await?;
+        Ok(tags.map(|tags| tags.iter().take(leaf.limit.unwrap_or(usize::MAX)).cloned().collect()))
     }
 }
 

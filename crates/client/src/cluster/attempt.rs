@@ -125,7 +125,7 @@ impl Cluster {
 
     /// Marks a node as silent that was asked at `asked` and has not answered. Redirects to it are ignored for as long
     /// as the call has waited.
-    fn note_silence(&self, node: NodeId, asked: Instant) {
+    pub(super) fn note_silence(&self, node: NodeId, asked: Instant) {
         let now = self.inner.env.clock.now();
         let doubt = now.saturating_duration_since(asked).clamp(DOUBT_MIN, DOUBT_MAX);
         self.inner.silent.lock().insert(node, (now + doubt, doubt == DOUBT_MIN));

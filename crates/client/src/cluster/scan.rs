@@ -72,9 +72,24 @@ struct Question<'a> {
     catalogue: bool,
     /// True if the tags of the plan's measurement are asked for instead of its rows.
     tags_only: bool,
+    /// True if one more node is asked for its votes, so that no leader need confirm itself.
+    has_extra_voter: bool,
+}
+
+impl<'a> Question<'a> {
+    fn new(database: DatabaseId, plan: &'a Bytes) -> Self {
+        Self { database, plan, catalogue: false, tags_only: false, has_extra_voter: false }
+    }
 }
 
 impl Scan {
+    /// Returns the tags that the measurement has in the shards of all scans, if each has brought them.
+    #[doc(hidden)]
+    pub fn tags_of(scans: &[Self]) -> Option<BTreeSet<String>> {
+        let tags: Option<Vec<_>> = scans.iter().map(|scan| scan.tags.as_ref()).collect();
+        tags.map(|all| all.into_iter().flat_map(|of_node| &of_node.tags).cloned().collect())
+    }
+
     /// Returns the next batch, as `crates/query` encodes it. `None` when the answer is complete.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         while !self.ended {
@@ -128,9 +143,9 @@ impl Cluster {
     /// because a leader has moved or is silent, each of its shards is asked alone. The plan is as `crates/query`
     /// encodes it.
     ///
-    /// If the nodes asked hold a majority of each shard's replicas, no more calls are needed: each node also reports
-    /// how its replicas of the other shards have voted since. A leader whose vote is not confirmed by a majority is
-    /// asked again, and then asks the other replicas itself.
+    /// Each node also reports how its replicas of the other shards have voted since, and so does one more node if that
+    /// completes the majorities. A leader whose vote is not confirmed by a majority is asked again, and then asks the
+    /// other replicas itself.
     ///
     /// [`Cluster::within`] allows staleness, and [`Cluster::covering`] checks that no shard is missing.
     pub async fn scan(
@@ -140,8 +155,14 @@ impl Cluster {
         database: DatabaseId,
         plan: &Bytes,
     ) -> Result<Vec<Scan>, Failure> {
-        let question = Question { database, plan, catalogue: false, tags_only: false };
-        Ok(self.scan_confirmed(context, shards, question).await?.0)
+        Ok(self.scan_confirmed(context, shards, Question::new(database, plan)).await?.0)
+    }
+
+    /// Returns a handle whose scans also bring the tags of their measurement, for [`Scan::tags_of`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scanning_tags(&self) -> Self {
+        Self { scans_tags: true, ..self.clone() }
     }
 
     /// Returns the tags of a plan's measurement, at the cost of a short scan. Returns `None` if only [`Cluster::names`]
@@ -156,10 +177,9 @@ impl Cluster {
         if self.map().cluster_version < ClusterVersion::V0_2 {
             return Ok(None);
         }
-        let question = Question { database, plan, catalogue: false, tags_only: true };
+        let question = Question { tags_only: true, ..Question::new(database, plan) };
         let (scans, _) = self.scan_confirmed(context, shards, question).await?;
-        let tags: Option<Vec<_>> = scans.into_iter().map(|scan| scan.tags).collect();
-        Ok(tags.map(|all| all.into_iter().flat_map(|of_node| of_node.tags).collect()))
+        Ok(Scan::tags_of(&scans))
     }
 
     /// Like [`Cluster::scan`], and also returns a version of the catalogue that holds everything acknowledged before
@@ -171,7 +191,7 @@ impl Cluster {
         database: DatabaseId,
         plan: &Bytes,
     ) -> Result<(Vec<Scan>, u64), Failure> {
-        let question = |catalogue| Question { database, plan, catalogue, tags_only: false };
+        let question = |catalogue| Question { catalogue, ..Question::new(database, plan) };
         let is_bounded = self.shard_bound().is_some();
         let comes_along = if is_bounded { self.catalogue_bound().is_some() } else { self.lead_catalogue(shards) };
         if !comes_along {
@@ -189,12 +209,13 @@ impl Cluster {
         }
     }
 
-    /// True if one of the nodes that lead these shards also leads the catalogue, and they could confirm that so far.
+    /// True if a node that is asked for these shards leads the catalogue, and these could confirm that before.
     fn lead_catalogue(&self, shards: &[ShardId]) -> bool {
         let leader = |group| self.known_leader(group).map(|(node, _)| node);
         let is_apart = self.inner.version_apart.lock().is_some_and(|until| self.inner.env.clock.now() < until);
-        let catalogue = leader(GroupId::META).filter(|_| !is_apart);
-        catalogue.is_some() && shards.iter().any(|shard| leader((*shard).into()) == catalogue)
+        let Some(catalogue) = leader(GroupId::META).filter(|_| !is_apart) else { return false };
+        let leaders: BTreeSet<_> = shards.iter().filter_map(|shard| leader((*shard).into())).collect();
+        leaders.contains(&catalogue) || self.extra_voter(shards, &leaders) == Some(catalogue)
     }
 
     async fn scan_confirmed(
@@ -237,8 +258,10 @@ impl Cluster {
         let votes = Votes::of(scans.iter().flat_map(|scan| &scan.votes));
         let is_read = |read: &&CatalogueRead| read.claim.as_ref().is_none_or(|claim| votes.confirm(claim));
         let version = scans.iter().filter_map(|scan| scan.catalogue.as_ref()).find(is_read).map(|read| read.version);
+        // An extra voter has read no shard.
+        let answers = scans.into_iter().filter(|scan| !scan.witnesses.is_empty());
         let (mut confirmed, unconfirmed): (Vec<_>, Vec<_>) =
-            scans.into_iter().partition(|scan| scan.claims.iter().all(|claim| votes.confirm(claim)));
+            answers.partition(|scan| scan.claims.iter().all(|claim| votes.confirm(claim)));
         let deposed = unconfirmed.iter().flat_map(|scan| &scan.claims).filter(|claim| !votes.confirm(claim));
         deposed.for_each(|claim| self.note_vote(claim, votes.newest(claim)));
         let again: Vec<ShardId> =
@@ -259,11 +282,16 @@ impl Cluster {
         question: Question<'_>,
     ) -> Result<Vec<Scan>, Failure> {
         let by_leader = self.by_leader(shards);
-        let asked = by_leader.keys().flatten().map(|(node, _)| *node).collect();
-        let is_gathered = may_gather && self.hold_majorities(shards, &asked);
+        let asked: BTreeSet<_> = by_leader.keys().flatten().map(|(node, _)| *node).collect();
+        let has_leaders = may_gather && !by_leader.contains_key(&None);
+        let extra_voter = has_leaders.then(|| self.extra_voter(shards, &asked)).flatten();
+        let is_gathered =
+            extra_voter.is_some() || may_gather && asked.len() > 1 && self.hold_majorities(shards, &asked);
+        let question = Question { has_extra_voter: extra_voter.is_some(), ..question };
         let voted = &if is_gathered { self.by_voter(shards) } else { BTreeMap::new() };
         let scans = by_leader.into_iter().map(|(leader, led)| async move {
-            // A node is asked only for the votes that it has. Without any, it confirms its answer itself.
+            // A node is asked only for the votes that it has. Without any, it confirms its answer itself, unless
+            // there is an extra voter.
             let voted = leader.as_ref().and_then(|(node, _)| voted.get(node)).map_or(&[][..], Vec::as_slice);
             let others = |led: &[ShardId]| Vec::from_iter(voted.iter().copied().filter(|shard| !led.contains(shard)));
             let together = match leader {
@@ -278,7 +306,24 @@ impl Cluster {
                 None => try_join_all(led.into_iter().map(alone)).await,
             }
         });
-        Ok(try_join_all(scans).await?.into_iter().flatten().collect())
+        let scans = try_join_all(scans).map_ok(|scans| scans.into_iter().flatten().collect());
+        let Some(voter) = extra_voter else { return scans.await };
+        let votes = self.votes_of(context, voter, voted.get(&voter).map_or(&[], Vec::as_slice), question);
+        self.with_votes(scans, voter, votes).await
+    }
+
+    /// Asks a node only for its votes on some shards, and for the catalogue if the question has that.
+    async fn votes_of(
+        &self,
+        context: &Context,
+        node: NodeId,
+        shards: &[ShardId],
+        question: Question<'_>,
+    ) -> Option<Scan> {
+        let address = Arc::clone(&self.map().nodes.get(&node)?.data_address);
+        let no_plan = Bytes::new();
+        let call = self.scan_at(context, (&[], shards), Question { plan: &no_plan, ..question }, (node, address));
+        self.try_on(context, node, AttemptLimit::ShortRead, call.err_into().boxed()).await.ok()
     }
 
     /// Groups shards by their last known leaders.
@@ -308,15 +353,14 @@ impl Cluster {
         }
     }
 
-    /// True if there are several nodes, and they hold more than half of the voters of each of these shards.
-    fn hold_majorities(&self, shards: &[ShardId], nodes: &BTreeSet<NodeId>) -> bool {
+    /// True if the nodes hold more than half of the voters of each of these shards.
+    pub(super) fn hold_majorities(&self, shards: &[ShardId], nodes: &BTreeSet<NodeId>) -> bool {
         let map = self.map();
         let mut known = shards.iter().filter_map(|shard| map.shards.get(shard));
-        nodes.len() > 1
-            && known.all(|shard| {
-                let heard = shard.replicas.values().filter(|node| nodes.contains(node));
-                2 * heard.count() > shard.replicas.len()
-            })
+        known.all(|shard| {
+            let heard = shard.replicas.values().filter(|node| nodes.contains(node));
+            2 * heard.count() > shard.replicas.len()
+        })
     }
 
     /// Asks a node for several shards in one call. Returns `None` if each shard may do better alone.
@@ -378,6 +422,8 @@ impl Cluster {
             tags_only: question.tags_only,
             by_columns: true,
             rules: Some(self.read_rules(shards)),
+            caller_confirms: question.has_extra_voter,
+            with_tags: self.scans_tags,
         };
         let mut replies = self.send_scan(address, request).await?;
         let deadline = Some(context.deadline);

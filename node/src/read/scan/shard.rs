@@ -129,7 +129,7 @@ impl<'a> ShardReader<'a> {
         let shards = self.shards;
         let first = run(&*self.reads.env.work, Class::Scan, move || {
             reads.cold.check_may_fetch(&group, database.id, plan.sources().iter().map(|source| source.range))?;
-            let parts_max = parts_max(&*reads.env.work, &plan, shards);
+            let parts_max = parts_max(&*reads.env.work, shards);
             // A run cannot be split, but its views were quick to open.
             let (position, runs) = match opened.filter(|_| parts_max == 1) {
                 Some((position, run)) => (position, vec![run]),
@@ -158,7 +158,7 @@ fn open_runs(
         })?;
     }
     if let [view] = &views[..]
-        && let Some(parts) = split(&*replicas.env.work, view, parts_max)
+        && let Some(parts) = split(&*replicas.env.work, plan, view, parts_max)
     {
         replicas.process.metrics.scans.split.inc();
         return Ok((position, parts.into_iter().map(|part| plan.run(vec![part])).collect()));

@@ -265,6 +265,8 @@ impl SqlQuery {
         // Held back until there is data, because a query that has sent anything cannot begin again.
         let mut description = Some(Description::default());
         let mut failed = None;
+        // A statement that asks for nothing, such as the `SELECT 1` of a pool of connections, has no use for the map.
+        driver.needs_newest_map = false;
         loop {
             let message = worker.receive().await?;
             // The worker has parsed the statement when it first asks for something.
@@ -293,13 +295,14 @@ impl SqlQuery {
                         (None, Err(error)) => Err(self.error.lock().insert(error).to_failure()),
                     });
                 }
-                (question, body) => match questions.answer(driver, question, &body).await {
-                    Ok((answer, body)) => worker.send(&answer, &body).await?,
-                    Err(failure) => {
+                (question, body) => {
+                    driver.needs_newest_map |= !driver.has_sent;
+                    let (answer, body) = questions.answer(driver, question, &body).await.unwrap_or_else(|failure| {
                         failed.get_or_insert(failure);
-                        worker.send(&ToWorker::Failed, &[]).await?;
-                    }
-                },
+                        (ToWorker::Failed, Vec::new())
+                    });
+                    worker.send(&answer, &body).await?;
+                }
             }
         }
     }
