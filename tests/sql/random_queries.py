@@ -172,8 +172,16 @@ class Queries:
         frame = self.draw.choice(["", "ROWS 3 PRECEDING", "ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING"])
         function = self.draw.choice(["sum(f)", "sum(i)", "avg(i)", "max(f)", "count(s)", "stddev(f)"])
         left, right = (f"(SELECT * FROM {self.source()})" for _ in range(2))
+        tags, direction = ", ".join(self.some(["host", "site"])), self.draw.choice(["", "DESC"])
+        over = f"OVER (PARTITION BY {tags} ORDER BY time {direction} {frame})"
+        # The scan declares its order, so a wrong claim about NULL or a direction would leave out one of these sorts.
+        ways = ["NULLS FIRST", "NULLS FIRST", "NULLS LAST", "DESC NULLS FIRST", "DESC NULLS LAST"]
+        order = ", ".join([*(f"{tag} {self.draw.choice(ways)}" for tag in tags.split(", ")), "time"])
+        if self.draw.random() < 0.2:
+            return f"SELECT {tags}, time, {function} {over} FROM {self.source()} ORDER BY {order} LIMIT 150", True
         choices = [
-            f"SELECT time, {function} OVER (PARTITION BY host ORDER BY time {frame}) FROM {self.source()}",
+            f"SELECT time, {function} {over} FROM {self.source()}",
+            f"SELECT time, {function} {over}, lag(i) OVER (PARTITION BY site ORDER BY time) FROM {self.source()}",
             f"SELECT time, f - lag(f) OVER (ORDER BY time) FROM {self.source()}",
             f"SELECT a.time, b.f FROM {left} a <<ASOF JOIN|ASOF LEFT JOIN>> {right} b "
             "<<MATCH_CONDITION (a.time >= b.time) ON|ON a.time >= b.time AND>> a.host = b.host",

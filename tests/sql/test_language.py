@@ -82,6 +82,17 @@ def test_the_shards_return_only_the_rows_of_the_answer(db, text, rows):
     assert api.metric("meridian_router_rows_read_total") - before == rows
 
 
+def test_a_window_gets_its_rows_in_the_order_of_its_partitions(db):
+    text = "SELECT lag(temperature) OVER (PARTITION BY city ORDER BY time) FROM sensors"
+    assert "by city" in db.plan(text).split("Shards: ")[1]
+
+
+def test_only_an_aggregated_join_gives_up_the_order_of_time(db):
+    join = "FROM sensors a JOIN sensors b USING (city, time)"
+    assert db.plan(f"SELECT sum(a.temperature * b.count) {join}").count("by city") == 4
+    assert "by city" not in db.plan(f"SELECT a.temperature * b.count {join}")
+
+
 def test_explain_says_why_something_stays_in_the_worker(db):
     assert "Left to the worker: the condition" in db.plan("SELECT count(*) FROM sensors WHERE length(city) = 4")
     assert "the shards cannot compute median" in db.plan("SELECT median(temperature) FROM sensors")

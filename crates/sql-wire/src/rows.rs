@@ -68,11 +68,18 @@ pub fn split_rows<'a>(head: &RowsHead, mut body: &'a [u8]) -> Option<(&'a [u8], 
     Some((times, series, columns.collect::<Option<_>>()?))
 }
 
-fn put_fixed<T: Copy, const N: usize>(body: &mut Vec<u8>, values: &Values<T>, bytes: fn(T) -> [u8; N]) -> [usize; 3] {
+fn put_fixed<T: Copy, const N: usize>(
+    body: &mut Vec<u8>,
+    values: &Values<T>,
+    bytes: impl Fn(T) -> [u8; N],
+) -> [usize; 3] {
     let present = put_present(body, values);
+    let start = body.len();
+    body.resize(start + N * values.len(), 0);
+    let places = body[start..].as_chunks_mut().0.iter_mut();
     match values.as_dense() {
-        Some(all) => body.extend(all.iter().flat_map(|value| bytes(*value))),
-        None => body.extend((0..values.len()).flat_map(|row| values.get(row).map_or([0; N], |value| bytes(*value)))),
+        Some(all) => places.zip(all).for_each(|(place, value)| *place = bytes(*value)),
+        None => places.enumerate().for_each(|(row, place)| *place = values.get(row).copied().map_or([0; N], &bytes)),
     }
     [present, N * values.len(), 0]
 }

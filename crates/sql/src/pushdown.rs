@@ -3,7 +3,7 @@
 
 pub(crate) mod aggregate; // groups, windows and aggregates
 pub(crate) mod filter; // conditions
-mod order; // limits, and the newest rows of groups
+mod order; // limits, partitions, and the newest rows of groups
 mod window; // the expressions that mean windows of time
 
 use std::sync::Arc;
@@ -24,11 +24,13 @@ pub(crate) fn apply(plan: LogicalPlan, notes: &mut Vec<String>) -> Result<Logica
                 Some(pushed) => Some(pushed),
                 None => order::push_ranked_rows(&plan, node)?,
             },
+            LogicalPlan::Aggregate(node) if order::is_join(&node.input) => Some(order::push_join_keys(plan.clone())?),
             LogicalPlan::Aggregate(node) => match order::push_first_rows(&plan, node)? {
                 Some(pushed) => Some(pushed),
                 None => aggregate::push(node, notes)?,
             },
             LogicalPlan::Sort(node) => order::push_sort(&plan, node)?,
+            LogicalPlan::Window(node) => order::push_partitions(&plan, node)?,
             _ => None,
         };
         Ok(pushed.map_or(Transformed::no(plan), Transformed::yes))
@@ -63,7 +65,7 @@ fn scan_below(mut plan: &LogicalPlan, mut expressions: Vec<Expr>) -> Option<(&Ta
 fn table_below(plan: &LogicalPlan, expressions: Vec<Expr>) -> Option<(&ShardTable, Vec<Expr>)> {
     let (scan, expressions) = scan_below(plan, expressions)?;
     let table = provider_of::<ShardTable>(scan)?;
-    (table.order.limit.is_none() && table.order.of_groups.is_none()).then_some((table, expressions))
+    (table.order.limit.is_none() && table.order.group_limit.is_none()).then_some((table, expressions))
 }
 
 fn replace_columns(expressions: Vec<Expr>, schema: &DFSchema, by: impl Fn(usize) -> Expr) -> Option<Vec<Expr>> {

@@ -59,8 +59,10 @@ pub(crate) struct RowOrder {
     /// Set if the query sorts by time.
     pub(crate) sort: Option<SortOptions>,
     pub(crate) limit: Option<usize>,
-    /// The tags of groups, and the rows that are enough of each.
-    pub(crate) of_groups: Option<(Vec<String>, u64)>,
+    /// The tags by which rows are sorted before their time counts.
+    pub(crate) groups: Vec<String>,
+    /// The rows that are enough of each group.
+    pub(crate) group_limit: Option<u64>,
 }
 
 /// The raw rows of a table that a query needs.
@@ -223,12 +225,11 @@ impl ShardTable {
         });
         let columns = columns.collect();
         stored.complete_fields(&mut fields);
-        let RowOrder { sort, of_groups, .. } = self.order.clone();
-        let (group_by, group_limit) = of_groups.map(|(tags, rows)| (tags, Some(rows))).unwrap_or_default();
+        let RowOrder { sort, groups, group_limit, .. } = self.order.clone();
         let limit = limit.into_iter().chain(self.order.limit).min().map(|rows| rows as u64);
         let plan = self.plan().map(|plan| {
             let plan = plan.fields(fields).descending(sort.is_some_and(|sort| sort.descending));
-            plan.group_by(group_by).group_limit(group_limit).limit(limit)
+            plan.group_by(groups).group_limit(group_limit).limit(limit)
         });
         let (plan, schema) = (plan.map(build).transpose()?, Arc::new(stored.schema.project(&indexes)?));
         Ok(ShardScan { table: Arc::clone(stored), plan, columns, schema, has_one_row: false })
@@ -253,12 +254,14 @@ impl TableProvider for ShardTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let scan = self.raw_scan(projection, limit)?;
-        // The router merges rows by time, unless they are in groups.
-        let time = scan.columns.iter().position(|column| *column == ScanColumn::Time);
-        let order = time.filter(|_| self.order.of_groups.is_none()).and_then(|time| {
-            let sort = self.order.sort.unwrap_or(SortOptions { descending: false, nulls_first: false });
-            LexOrdering::new([PhysicalSortExpr::new(Arc::new(Column::new("time", time)), sort)])
-        });
+        // The router merges rows by group, and then by time. To it, a missing tag is the empty text, which comes first.
+        let tag_order = SortOptions { descending: false, nulls_first: true };
+        let time_order = self.order.sort.unwrap_or(SortOptions { descending: false, nulls_first: false });
+        let tags = self.order.groups.iter().map(|tag| (ScanColumn::Tag(tag.clone()), tag_order));
+        let order = LexOrdering::new(tags.chain([(ScanColumn::Time, time_order)]).map_while(|(key, sort)| {
+            let place = scan.columns.iter().position(|column| *column == key)?;
+            Some(PhysicalSortExpr::new(Arc::new(Column::new(scan.schema.field(place).name(), place)), sort))
+        }));
         scan.into_plan(None, order)
     }
 }

@@ -1,10 +1,14 @@
 //! Tells the shards which rows come first, and how many are enough. The nodes of the plan stay, and get fewer rows.
 
+use std::sync::Arc;
+
 use datafusion::arrow::compute::SortOptions;
 use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, Operator, Sort, SortExpr};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, Join, LogicalPlan, Operator, Sort, SortExpr, Window};
+use meridian_types::limits::TAGS_MAX;
 
 use super::aggregate::ShardAggregate;
 use super::filter::comparison;
@@ -20,8 +24,8 @@ pub(super) fn push_sort(plan: &LogicalPlan, node: &Sort) -> Result<Option<Logica
     if let Some((table, keys)) = table_below(&node.input, vec![expr.clone()])
         && table.stored.column_of(&keys[0]) == Some(TableColumn::Time)
     {
-        let order =
-            RowOrder { sort: Some(SortOptions { descending, nulls_first: *nulls_first }), limit, of_groups: None };
+        let sort = Some(SortOptions { descending, nulls_first: *nulls_first });
+        let order = RowOrder { sort, limit, ..RowOrder::default() };
         return with_provider(plan, ShardTable { order, ..table.clone() });
     }
     if let Some((scan, keys)) = scan_below(&node.input, vec![expr.clone()])
@@ -54,7 +58,7 @@ pub(super) fn push_first_rows(plan: &LogicalPlan, node: &Aggregate) -> Result<Op
             return Ok(None);
         }
     }
-    let table = first_rows(&node.input, &node.group_expr, order.as_deref(), 1);
+    let table = in_groups(&node.input, &node.group_expr, order.as_deref(), Some(1));
     table.map_or(Ok(None), |table| with_provider(plan, table))
 }
 
@@ -72,13 +76,59 @@ pub(super) fn push_ranked_rows(plan: &LogicalPlan, node: &Filter) -> Result<Opti
                 value.to_string().parse::<u64>().ok().filter(|_| is_rank && is_bound)
             },
         );
-        first_rows(&window.input, &call.params.partition_by, Some(&call.params.order_by), rows.min()?)
+        in_groups(&window.input, &call.params.partition_by, Some(&call.params.order_by), Some(rows.min()?))
     };
     table().map_or(Ok(None), |table| with_provider(plan, table))
 }
 
-/// Returns the table with the first rows of each group, if those are tags and the order is by time, or any.
-fn first_rows(input: &LogicalPlan, groups: &[Expr], order: Option<&[SortExpr]>, rows: u64) -> Option<ShardTable> {
+/// `OVER (PARTITION BY tags ORDER BY time)`. Rows that come in this order need no sort, so they are not all held.
+pub(super) fn push_partitions(plan: &LogicalPlan, node: &Window) -> Result<Option<LogicalPlan>> {
+    // All functions of one node need the same order.
+    let table = node.window_expr.first().and_then(|first| match first.clone().unalias_nested().data {
+        Expr::WindowFunction(call) if !call.params.order_by.is_empty() => {
+            in_groups(&node.input, &call.params.partition_by, Some(&call.params.order_by), None)
+        }
+        _ => None,
+    });
+    table.map_or(Ok(None), |table| with_provider(plan, table))
+}
+
+/// True for a join, also behind projections.
+pub(super) fn is_join(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(node) => is_join(&node.input),
+        other => matches!(other, LogicalPlan::Join(_)),
+    }
+}
+
+/// Lets both sides of the first join come series by series, which costs less than a merge by time. Only for a join
+/// that is aggregated: any other may have a use for the order of time.
+pub(super) fn push_join_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let LogicalPlan::Join(join) = &plan else {
+        return plan.map_children(|input| push_join_keys(input).map(Transformed::yes)).data();
+    };
+    let by_tags = |side: &Arc<LogicalPlan>, keys: Vec<Expr>| -> Result<Arc<LogicalPlan>> {
+        let Some((table, keys)) = table_below(side, keys) else { return Ok(Arc::clone(side)) };
+        let mut order = RowOrder::default();
+        for key in keys.iter().take(TAGS_MAX) {
+            if let Some(TableColumn::Tag(tag)) = table.stored.column_of(key) {
+                place_of(&mut order.groups, tag.to_owned());
+            }
+        }
+        Ok(with_provider(side, ShardTable { order, ..table.clone() })?.map_or_else(|| Arc::clone(side), Arc::new))
+    };
+    let (left_keys, right_keys) = join.on.iter().cloned().unzip();
+    let (left, right) = (by_tags(&join.left, left_keys)?, by_tags(&join.right, right_keys)?);
+    Ok(LogicalPlan::Join(Join { left, right, ..join.clone() }))
+}
+
+/// Returns the table with its rows in groups, if those are tags and the order is by time, or any.
+fn in_groups(
+    input: &LogicalPlan,
+    groups: &[Expr],
+    order: Option<&[SortExpr]>,
+    group_limit: Option<u64>,
+) -> Option<ShardTable> {
     let keys = order.unwrap_or_default().iter().map(|key| &key.expr);
     let (table, columns) = table_below(input, groups.iter().chain(keys).map(|one| one.clone().unalias()).collect())?;
     let (groups, keys) = columns.split_at(groups.len());
@@ -96,5 +146,6 @@ fn first_rows(input: &LogicalPlan, groups: &[Expr], order: Option<&[SortExpr]>, 
         _ => return None,
     };
     let sort = Some(SortOptions { descending, nulls_first: false });
-    Some(ShardTable { order: RowOrder { sort, limit: None, of_groups: Some((tags, rows)) }, ..table.clone() })
+    let order = RowOrder { sort, limit: None, groups: tags, group_limit };
+    (order.groups.len() <= TAGS_MAX).then(|| ShardTable { order, ..table.clone() })
 }
