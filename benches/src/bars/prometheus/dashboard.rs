@@ -86,12 +86,13 @@ pub(super) async fn figures(
 ) -> ClusterResult<[Figure; 2]> {
     let mut timed = Vec::new();
     for panel in panels {
-        let [ours, theirs] = panel.median_ms(env, servers, executions).await?;
+        let Some([ours, theirs]) = panel.median_ms(env, servers, executions).await? else { continue };
         timed.push((ours / theirs, ours, theirs, panel));
     }
     timed.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mean = (timed.iter().map(|(ratio, ..)| ratio.ln()).sum::<f64>() / timed.len() as f64).exp();
     let mut table = format!("geometric, of {} medians of {executions}; {}", timed.len(), version(servers[1]));
+    table += &format!("; left out for another number of values: {}", panels.len() - timed.len());
     table += "\n   ours ms theirs ms  ratio";
     for (ratio, ours, theirs, panel) in timed.iter().step_by(timed.len().div_ceil(TABLE_LINES_MAX).max(1)) {
         table += &format!("\n{ours:>10.2}{theirs:>10.2}{ratio:>7.2}  {panel}");
@@ -111,8 +112,14 @@ impl Panel {
         Self { query, range_minutes, step_seconds, end_seconds, answer: Bytes::new() }
     }
 
-    /// Asks both servers in turns. The first two executions only warm their caches.
-    async fn median_ms(&self, env: &Env, [ours, peer]: [&Server; 2], executions: usize) -> ClusterResult<[f64; 2]> {
+    /// Asks both servers in turns. The first two executions only warm their caches. Returns `None` if the peer has
+    /// another number of values, and so does other work.
+    async fn median_ms(
+        &self,
+        env: &Env,
+        [ours, peer]: [&Server; 2],
+        executions: usize,
+    ) -> ClusterResult<Option<[f64; 2]>> {
         const WARM_UPS: usize = 2;
         let mut our_connection = KeptConnection::open(env, &ours.place.http).await?;
         let mut peer_connection = KeptConnection::open(env, &peer.place.http).await?;
@@ -125,12 +132,12 @@ impl Panel {
             let (theirs, their_ms) = self.ask(env, peer, &mut peer_connection).await?;
             // The rates of VictoriaMetrics differ from those of Prometheus, and it leaves out NaN.
             if execution == 0 && count_numbers(&theirs) != count_numbers(&answer) {
-                return Err(format!("{self}: {} has another number of values", peer.product.name()).into());
+                return Ok(None);
             }
             times[0].push(our_ms);
             times[1].push(their_ms);
         }
-        Ok(times.map(|times| median(&times[WARM_UPS..])))
+        Ok(Some(times.map(|times| median(&times[WARM_UPS..]))))
     }
 
     /// Returns the answer, and the milliseconds until its last byte.
