@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, Timestamp, limits, metrics, name_is_valid};
 
-use crate::cell::ValueColumn;
+use crate::cell::{Cell, ValueColumn};
 use crate::{Aggregate, Condition, Matcher, PlanError, PlanHints, Predicate, StatisticsRule};
 
 /// Limit on the matchers of one plan.
@@ -150,6 +150,13 @@ impl Plan {
     /// True if the answer may have more than one group.
     pub fn is_grouped(&self) -> bool {
         self.without || !self.group_by.is_empty()
+    }
+
+    /// True if the answer depends on the series that a row belongs to, once that has passed the matchers.
+    pub fn needs_series_keys(&self) -> bool {
+        // Keys decide among first or last values of the same time.
+        let has_ties = |kind: &ValueColumn| matches!(Cell::empty(*kind), Cell::Edge(_));
+        self.is_raw() || self.is_grouped() || self.predicate.is_some() || self.value_columns().iter().any(has_ties)
     }
 
     /// Returns the test for rows whose statistics are enough, or `None` if this plan needs single rows.

@@ -1,7 +1,7 @@
 //! Binds the fields of a plan to the columns of one stored measurement.
 
 use meridian_query::{Column, Plan, ROW_FIELD, RowStatistics, SeriesQuota, SeriesRows, Values};
-use meridian_types::{FieldType, TimeRange, metrics};
+use meridian_types::{FieldType, SeriesKey, TimeRange, metrics};
 
 use crate::field_column::FieldColumn;
 use crate::identity::SeriesIdentity;
@@ -83,7 +83,7 @@ impl PlanColumns {
     /// overwrites an earlier value of its time.
     pub(super) fn rows(
         &self,
-        series: SeriesIdentity<'_>,
+        series: Option<SeriesIdentity<'_>>,
         merged: &MergedRows,
         known: Vec<RowStatistics>,
     ) -> Option<SeriesRows> {
@@ -91,7 +91,11 @@ impl PlanColumns {
         if times.is_empty() && known.is_empty() {
             return None;
         }
-        let key = if self.hides_name_tag { series.key_without_name() } else { series.key() };
+        let key = match series {
+            Some(series) if self.hides_name_tag => series.key_without_name(),
+            Some(series) => series.key(),
+            None => SeriesKey::from_encoded_tags(std::iter::empty()),
+        };
         let columns = self.fields.iter().map(|field| field.and_then(|column| merged.values(column))).collect();
         let mut rows = SeriesRows { key, times, columns, known };
         if self.pushdown.skips_stale_markers {

@@ -42,6 +42,8 @@ pub struct Reading {
     rows_max: u64,
     /// True if no series has more rows in files than `rows_max`.
     are_short: bool,
+    /// If not, rows come with an empty key. Unpacking one is a sixth of the work for a short series.
+    pub(super) has_keys: bool,
     /// Series that are not begun yet.
     series: std::vec::IntoIter<ViewedSeries>,
     pub(super) open: Option<OpenSeries>,
@@ -90,6 +92,7 @@ impl Reading {
             rows_max,
             bytes_max: STEP_BYTES_MAX,
             are_short,
+            has_keys: true,
             series,
             open: None,
             failure,
@@ -289,7 +292,8 @@ impl Reading {
             open.parts.push_front(if newest_first { older } else { newer });
         }
         let merged = columns.merge(rows, range);
-        Ok(columns.rows(series.identity(), &merged, statistics).map_or(Step::Nothing, Step::Rows))
+        let identity = self.has_keys.then(|| series.identity());
+        Ok(columns.rows(identity, &merged, statistics).map_or(Step::Nothing, Step::Rows))
     }
 }
 

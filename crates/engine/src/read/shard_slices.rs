@@ -143,7 +143,8 @@ impl ShardSlices {
         } else {
             return;
         };
-        let reading = self.view.subset(series, self.slice.range(&self.plan)).read();
+        let mut reading = self.view.subset(series, self.slice.range(&self.plan)).read();
+        reading.has_keys = self.plan.needs_series_keys();
         self.running = Some(Box::new((reading, Execution::new(Arc::clone(&self.plan), self.slice.clone()))));
     }
 
