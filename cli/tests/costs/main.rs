@@ -61,7 +61,7 @@ const ONE_SHARD_QUERY: Budget = Budget {
 const SQL_QUERY: Budget = Budget {
     work: "a short query in SQL",
     rows: Some(QUERY_ROWS),
-    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 4_550.0)],
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 3_850.0)],
 };
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
