@@ -9,6 +9,7 @@ fn a_seed_holds_and_repeats() {
 }
 
 /// A poll waits at a leader that hands over to a node with a slow disk, and so applies the next write first.
+/// Also, a replica is found damaged just as it moves away.
 #[test]
 fn a_feed_does_not_overtake_a_new_leader() {
     must_hold(&["combined", "--seed", "580954547210", "--plain"]);

@@ -40,9 +40,10 @@ pub(super) async fn pass(
     let catalogue = control.meta.catalogue();
     let mut unplaced = BTreeSet::new();
     stored.extend(control.backups.uploads.take_written(&catalogue));
-    let concerned: BTreeSet<ShardId> =
-        control.replicas.running.read().keys().chain(placed).chain(&*stored).copied().collect();
-    for shard in concerned.into_iter().filter_map(|shard| catalogue.shards().get(&shard)) {
+    // A damaged replica does not run, and may move away before it is replaced.
+    let mut here: BTreeSet<ShardId> = control.replicas.damages.lock().keys().chain(&*stored).copied().collect();
+    here.extend(control.replicas.running.read().keys());
+    for shard in here.union(placed).filter_map(|shard| catalogue.shards().get(shard)) {
         if let Some(pending) = catalogue.recoveries().get(&shard.id) {
             if let Some(replica) = catalogue.replica_on(shard, control.process.id) {
                 stored.insert(shard.id);
@@ -52,12 +53,10 @@ pub(super) async fn pass(
             catalogue.replica_on(shard, control.process.id).or_else(|| planted_replica(&control.meta, shard.id))
         {
             ensure_replica(&control.cold, shard, replica).await?;
-        } else if stored.contains(&shard.id) || control.replicas.running.read().contains_key(&shard.id) {
+        } else if here.contains(&shard.id) {
             unplaced.insert(shard.id);
         }
     }
-    let mut here: BTreeSet<ShardId> = control.replicas.damages.lock().keys().chain(&*stored).copied().collect();
-    here.extend(control.replicas.running.read().keys());
     unplaced.extend(here.into_iter().filter(|shard| catalogue.dropped_shards().contains_key(shard)));
     unplaced.retain(|shard| !control.backups.uploads.is_seeding(*shard));
     if !unplaced.is_empty() {
