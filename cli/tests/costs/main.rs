@@ -63,6 +63,10 @@ const SQL_QUERY: Budget = Budget {
     rows: Some(QUERY_ROWS),
     limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 3_850.0)],
 };
+const COUNT: Budget = Budget { work: "a count of 80 series", rows: Some(80), limits: &[(Allocations, 4_550.0)] };
+const SQL_WINDOW: Budget =
+    Budget { work: "a window function in SQL", rows: Some(10 * QUERY_ROWS), limits: &[(Allocations, 8_900.0)] };
+const PANEL: Budget = Budget { work: "a rate of 88 series", rows: Some(88), limits: &[(Allocations, 2_630.0)] };
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
     rows: Some(1),
@@ -113,6 +117,9 @@ impl Budget {
 fn common_work_stays_within_its_budget() {
     let violations = cluster::simulate(async |cluster| {
         let client = Client::new(&cluster.env);
+        let count = requests::query("/query", DATABASE, "SELECT count(f0) FROM cpu");
+        let text = "SELECT count(l) FROM (SELECT lag(level) OVER (PARTITION BY host ORDER BY time) AS l FROM load)";
+        let window = requests::query("/api/v3/query_sql", DATABASE, text);
         let measured = [
             (IDLE_SECOND, cluster.idle_second.clone()),
             (SMALL_WRITES, small_writes(&cluster, &client).await),
@@ -123,6 +130,9 @@ fn common_work_stays_within_its_budget() {
             (STEADY_REMOTE_WRITE, steady_remote_write(&cluster, &client).await),
             (RARE_SCRAPE, rare_scrape(&cluster, &client).await),
             (ONE_SHARD_QUERY, one_shard_query(&cluster, &client).await),
+            (COUNT, answer(&cluster, &client, count, ",4400]").await),
+            (SQL_WINDOW, answer(&cluster, &client, window, ":3590}").await),
+            (PANEL, answer(&cluster, &client, requests::panel(), "\"values\":[[").await),
         ];
         Vec::from_iter(measured.iter().flat_map(|(budget, counts)| budget.violations(counts)))
     });
@@ -184,6 +194,11 @@ async fn query(cluster: &CountedCluster, client: &Client, path: &str, database: 
 async fn one_shard_query(cluster: &CountedCluster, client: &Client) -> Counts {
     cluster.create_sharded("sharded").await;
     query(cluster, client, "/query", "sharded").await
+}
+
+/// Takes a query of rows that earlier work has written, and a text that is in its answer.
+async fn answer(cluster: &CountedCluster, client: &Client, request: requests::HttpRequest, text: &str) -> Counts {
+    repeated(cluster, 20, |_| request.clone(), async |request| client.expect(request, text).await).await
 }
 
 /// Returns the cost of an operation once connections are open, series are known and buffers have grown.

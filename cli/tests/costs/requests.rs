@@ -42,6 +42,12 @@ impl Client {
         assert_eq!(answer.matches(".5").count(), QUERY_ROWS as usize, "{answer}");
     }
 
+    /// Sends a query whose answer must have this text in it.
+    pub(crate) async fn expect(&self, request: HttpRequest, text: &str) {
+        let answer = self.send(request, StatusCode::OK).await;
+        assert!(answer.contains(text), "{answer}");
+    }
+
     async fn send(&self, request: HttpRequest, expected: StatusCode) -> String {
         let response = self.0.send(request).await.expect("the router answers");
         let status = response.status();
@@ -69,8 +75,17 @@ pub(crate) fn queried_rows(database: &str) -> HttpRequest {
 
 /// The text is valid in InfluxQL and in SQL. The path chooses the language.
 pub(crate) fn short_query(path: &str, database: &str) -> HttpRequest {
-    let text = "SELECT time, level FROM load WHERE host = 'h3' ORDER BY time".replace(' ', "+").replace('=', "%3D");
-    Request::get(format!("http://router:8086{path}?db={database}&q={text}")).body(Full::default()).expect("a valid URL")
+    query(path, database, "SELECT time, level FROM load WHERE host = 'h3' ORDER BY time")
+}
+
+pub(crate) fn query(path: &str, database: &str, text: &str) -> HttpRequest {
+    get(&format!("{path}?db={database}&q={}", text.replace(' ', "+").replace('=', "%3D")))
+}
+
+/// Returns a panel over the first minute of one metric, which has eight series on each host.
+pub(crate) fn panel() -> HttpRequest {
+    let range = format!("start={FIRST_SECOND}&end={}&step=1", FIRST_SECOND + 60);
+    get(&format!("/prometheus/{DATABASE}/api/v1/query_range?{range}&query=sum(rate(node_metric_7%5B1m%5D))"))
 }
 
 /// Returns one scrape of a host. Three quarters of the series keep their value, as those of a node exporter do.
@@ -94,6 +109,10 @@ pub(crate) fn remote_write(host: u32, scrape: u32) -> HttpRequest {
 
 fn write_lines(database: &str, lines: String) -> HttpRequest {
     post(&format!("/write?db={database}&precision=s"), lines.into_bytes())
+}
+
+fn get(target: &str) -> HttpRequest {
+    Request::get(format!("http://router:8086{target}")).body(Full::default()).expect("a valid URL")
 }
 
 fn post(target: &str, body: Vec<u8>) -> HttpRequest {
