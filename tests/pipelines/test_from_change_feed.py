@@ -58,7 +58,7 @@ class HttpTarget(ChangesTest):
         run = self.start(self.file(endpoint.target + f'ca_cert = "{self.shared}/other-ca/ca.crt"'))
         run.logs("TLS to")
         self.assertEqual(endpoint.requests, [])
-        keys = endpoint.target + f'ca_cert = "{self.shared}/ca/ca.crt"\nflat = true\nheaders = {{ X-Site = "a" }}\n'
+        keys = endpoint.target + f'ca_cert = "{self.shared}/ca/ca.crt"\nflat = true\nheaders = {{ X-Site = "ø" }}\n'
         logins = [
             ('token_env = "SECRET"', "Authorization", f"Bearer {PASSWORD}"),
             ('token_env = "SECRET"\ntoken_header = "X-Key"', "X-Key", PASSWORD),
@@ -73,7 +73,8 @@ class HttpTarget(ChangesTest):
             run.until(lambda number=number: len(endpoint.events) > number)
             request = endpoint.requests[-1]
             sent = [request.headers[name] for name in (header, "X-Site", "Content-Type")]
-            self.assertEqual([request.path, *sent], ["/in?site=a", value, "a", "application/x-ndjson"])
+            site = "ø".encode().decode("latin-1")  # as Python's server reads it
+            self.assertEqual([request.path, *sent], ["/in?site=a", value, site, "application/x-ndjson"])
         row = {"event": "write", "measurement": "sensors", "city": "oslo", "value": 25, "time": "2026-01-01T00:00:00Z"}
         self.assertEqual(endpoint.events, [row] * 3)
 

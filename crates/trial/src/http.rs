@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{HeaderMap, HeaderName};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper_util::rt::TokioIo;
 use meridian_env::{Env, deadline};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -202,7 +202,9 @@ impl HttpResponse {
                 break;
             }
             let (name, value) = line.split_once(':')?;
-            response.headers.append(name.parse::<HeaderName>().ok()?, value.trim().parse().ok()?);
+            response
+                .headers
+                .append(name.parse::<HeaderName>().ok()?, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?);
         }
         response.body = match response.header("content-length") {
             Some(length) => Bytes::copy_from_slice(rest.get(..length.parse().ok()?)?),
@@ -270,7 +272,7 @@ impl KeptConnection {
         let mut builder = hyper::Request::builder().method(request.method).uri(&request.target);
         builder = builder.header("host", &self.address);
         for (name, value) in &request.headers {
-            builder = builder.header(*name, value);
+            builder = builder.header(*name, value.as_bytes());
         }
         let built = builder.body(Full::new(request.body.clone())).map_err(|error| request.broken(error))?;
         let exchange = async {

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     fn parse(headers: &[(&str, &str)]) -> Result<ConsistencyRequest, Failure> {
-        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.as_bytes().try_into().unwrap()));
         ConsistencyRequest::from_headers(&headers.collect())
     }
 

@@ -64,7 +64,7 @@ impl AlertmanagerClient {
     async fn post(&self, url: &str, database: &str, alerts: String) -> Result<(), String> {
         let mut request = Request::post(format!("{url}/api/v2/alerts")).header(CONTENT_TYPE, "application/json");
         // The Alertmanager of Mimir keeps tenants apart by it.
-        if let Ok(tenant) = HeaderValue::from_str(database) {
+        if let Ok(tenant) = HeaderValue::from_bytes(database.as_bytes()) {
             request = request.header("x-scope-orgid", tenant);
         }
         if let Some(header) = self.authorization().await? {

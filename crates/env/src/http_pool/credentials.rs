@@ -25,8 +25,8 @@ pub async fn read_authorization(env: &Env, file: &Path) -> io::Result<HeaderValu
             [token] => format!("Bearer {}", token.trim()),
             _ => return Err(io::Error::other("it does not have exactly one line")),
         };
-    let mut header =
-        HeaderValue::try_from(header).map_err(|_| io::Error::other("its token has a control character"))?;
+    let mut header = HeaderValue::from_bytes(header.as_bytes())
+        .map_err(|_| io::Error::other("its token has a control character"))?;
     header.set_sensitive(true);
     Ok(header)
 }

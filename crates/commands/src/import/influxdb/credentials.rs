@@ -23,7 +23,7 @@ pub(super) async fn authorization(env: &Env, file: Option<&Path>) -> Result<Opti
             [None, None, Some(_)] => return Err(CliError::usage("INFLUX_USERNAME is not set", VARIABLES_HELP)),
         },
     };
-    let mut header = HeaderValue::try_from(text)
+    let mut header = HeaderValue::from_bytes(text.as_bytes())
         .map_err(|_| CliError::usage("the token for InfluxDB has a control character", "remove it"))?;
     header.set_sensitive(true);
     Ok(Some(header))

@@ -311,7 +311,7 @@ async fn headers(args: &PrometheusArgs, server: &Server) -> Result<HeaderMap, Cl
         headers.insert(AUTHORIZATION, header);
     }
     if let Some(tenant) = &args.prometheus_tenant {
-        let header = HeaderValue::from_str(tenant)
+        let header = HeaderValue::from_bytes(tenant.as_bytes())
             .map_err(|_| CliError::usage("the tenant has a control character", "remove it"))?;
         headers.insert("x-scope-orgid", header);
     }

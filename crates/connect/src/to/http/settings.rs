@@ -65,7 +65,10 @@ fn headers(section: &mut Section<'_>) -> HeaderMap {
     for key in section.keys() {
         let header = section.parsed(&key, |text| match header_name(&key)? {
             AUTHORIZATION => Err("a pipeline file must not contain secrets: use token_file or token_env".to_owned()),
-            name => Ok((name, text.parse::<HeaderValue>().map_err(|_| "it must be one line of text".to_owned())?)),
+            name => Ok((
+                name,
+                HeaderValue::from_bytes(text.as_bytes()).map_err(|_| "it must be one line of text".to_owned())?,
+            )),
         });
         if let Some((name, value)) = header
             && let Err(error) = headers.try_append(name, value)
@@ -92,7 +95,9 @@ fn token(section: &mut Section<'_>) -> Option<(HeaderName, HeaderValue)> {
     }
     let text = format!("{}{}", if name.is_some() { "" } else { "Bearer " }, token?.expose());
     let key = if section.has("token_file") { "token_file" } else { "token_env" };
-    let value = text.parse().map_err(|_| section.refuse(key, "the token has a control character")).ok()?;
+    let value = HeaderValue::from_bytes(text.as_bytes())
+        .map_err(|_| section.refuse(key, "the token has a control character"))
+        .ok()?;
     Some((name.unwrap_or(AUTHORIZATION), value))
 }
 
