@@ -45,7 +45,12 @@ pub fn failure_of(status: &tonic::Status, sent: bool) -> Failure {
         _ if sent => Code::Unknown,
         _ => Code::Unreachable,
     };
-    Failure::new(code, format!("{}: {}", status.code(), status.message()))
+    let cause = format!("{}: {}", status.code(), status.message());
+    match code {
+        // A client of InfluxDB sees only this text.
+        Code::Unknown => Failure::new(code, format!("no answer came, so the outcome is unknown: try again ({cause})")),
+        _ => Failure::new(code, cause),
+    }
 }
 
 /// Returns the node that a status names as the leader.
@@ -120,6 +125,7 @@ mod tests {
     fn a_foreign_status_is_unknown_once_sent() {
         let broken = tonic::Status::new(tonic::Code::Unavailable, "connection reset");
         assert_eq!(failure_of(&broken, true).kind(), Kind::Unknown);
+        assert!(failure_of(&broken, true).message.contains("the outcome is unknown"));
         assert_eq!(failure_of(&broken, false).kind(), Kind::Retry);
     }
 }
