@@ -14,8 +14,8 @@ use crate::serve::sizing;
 
 /// The only argument of a worker.
 pub(crate) const ARGUMENT: &str = "import-worker";
-/// Stops an import that grows faster than its router looks. It counts memory that is reserved and not yet used.
-const DATA_BYTES_MAX: u64 = 2 * SQL_WORKER_BYTES_MAX as u64;
+/// Stops an import that grows faster than its router looks. It counts the gigabyte that mimalloc reserves, too.
+const DATA_BYTES_MAX: u64 = 3 * SQL_WORKER_BYTES_MAX as u64;
 
 pub(crate) fn is_asked_for() -> bool {
     std::env::args_os().skip(1).eq([ARGUMENT])

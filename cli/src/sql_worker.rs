@@ -10,8 +10,9 @@ use meridian_types::limits::SQL_WORKER_BYTES_MAX;
 /// The only argument of a worker.
 pub(crate) const ARGUMENT: &str = "sql-worker";
 
-/// Stops a statement that grows faster than its router looks. It counts memory that is reserved and not yet used.
-const DATA_BYTES_MAX: u64 = 2 * SQL_WORKER_BYTES_MAX as u64;
+/// Stops a statement that grows faster than its router looks. It counts the gigabyte that mimalloc reserves at the
+/// start, beside which it puts very large blocks.
+const DATA_BYTES_MAX: u64 = 3 * SQL_WORKER_BYTES_MAX as u64;
 /// The usual stack of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 
