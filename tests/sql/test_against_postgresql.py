@@ -101,6 +101,7 @@ def name_two_mistakes(found, expected):
     """Of two errors that both apply, PostgreSQL may report the other one."""
     pairs = [(("E", own), ("E", other)) for own in (b"25P02", b"42P05") for other in (b"42601", b"42P01")]
     pairs += [(("E", own), ("E", b"25P02")) for own in (b"55000", b"34000")]
+    pairs += [(("E", b"25P02"), ("E", b"26000"))]
     return len(found) == len(expected) and all(a == b or (a, b) in pairs for a, b in zip(found, expected, strict=True))
 
 
