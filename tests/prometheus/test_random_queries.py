@@ -78,7 +78,8 @@ def compare(query, found, expected):
     ours = data_of(found)
     theirs = data_of(expected)
     # Terms that cancel leave their rounding errors, which are not small beside a result near zero.
-    if fault := difference(ours, theirs, absolute=1e-9):
+    # Prometheus also rounds the sums of a regression, which are exact here.
+    if fault := difference(ours, theirs, relative=1e-10 if "predict_linear" in query else 1e-12, absolute=1e-9):
         return fault
     if query.startswith("sort") and theirs["resultType"] == "vector" and order(ours) != order(theirs):
         return f"the order {order(ours)} instead of {order(theirs)}"

@@ -231,6 +231,9 @@ KINDS: dict[str, Callable[[], Iterator[Shape]]] = {
     ".*/api/v1/(prom/)?read": remote_read,
     ".*/api/v1/.*": promql,
     "/api/(tokens|v2/(buckets|tasks|delete).*|v3/configure/database)": lambda: json_shapes("@", '{"retentionRules":@}'),
+    "/api/v2/(dbrps|signin|signout)": lambda: json_shapes("@", '{"database":@}'),
+    # JSON is YAML, too.
+    ".*/config/v1/rules/.*": lambda: json_shapes("@", '{"name":"g","rules":@}'),
 }
 
 

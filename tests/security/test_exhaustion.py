@@ -137,6 +137,7 @@ def kind_of(path):
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_worst_bodies_of_each_route(router, kind):
     names = {"database": "a", "label": "t", "id": "0" * 15 + "1", "run": "0" * 15 + "1", "method": "DoGet"}
+    names["namespace"] = "n"
     with_bodies = [(method, path) for _, method, path in surface_routes() if method in ("POST", "PATCH", "PUT")]
     query = {"/api/v2/write": "?bucket=a", "/api/v2/delete": "?bucket=a"}
     query |= dict.fromkeys(["/write", "/query", "/api/v3/write_lp", "/api/import"], "?db=a")
