@@ -11,13 +11,15 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use meridian_env::{Env, ThreadSafe};
+use meridian_query::PatternCache;
+use parking_lot::RwLock;
 
 use crate::cold::ColdTier;
 use crate::meta::MetaReplica;
 use crate::process::Process;
 use crate::replicas::Replicas;
 
-/// Serves the reads of routers. Keeps nothing between two of them.
+/// Serves the reads of routers. Keeps only compiled patterns between two of them.
 #[derive(Clone)]
 pub(crate) struct ReadPath(ThreadSafe<Arc<ReadState>>);
 
@@ -28,6 +30,7 @@ pub(crate) struct ReadState {
     pub(crate) meta: MetaReplica,
     pub(crate) replicas: Replicas,
     cold: ColdTier,
+    patterns: RwLock<PatternCache>,
 }
 
 impl Deref for ReadPath {
@@ -46,6 +49,7 @@ impl ReadPath {
             meta: replicas.meta.clone(),
             replicas: replicas.clone(),
             cold: cold.clone(),
+            patterns: RwLock::default(),
         })))
     }
 }

@@ -19,7 +19,7 @@ use meridian_types::{Duration, FieldType, TimeRange, Timestamp, limits};
 use crate::cell::{put_value, take_value};
 use crate::wire::{DecodeError, Reader, put_bytes, put_len};
 use crate::{Aggregate, CompareOp, Condition, Plan, PlanBuilder, PlanError, PlanHints, Predicate, Window};
-use crate::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX, MatchOp, Matcher};
+use crate::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX, MatchOp, Matcher, PatternCache};
 
 /// The version that release 0.1 reads.
 const VERSION: u8 = 3;
@@ -86,22 +86,22 @@ impl Plan {
 
     /// Decodes what [`Plan::encode`] wrote. Any other bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, PlanError> {
-        Self::read(bytes, false)
+        Self::read(bytes, None)
     }
 
-    /// Decodes a plan in no time. Returns `None` if it has regular expressions to compile, or if it is malformed.
-    pub fn decode_inline(bytes: &[u8]) -> Option<Self> {
-        Self::read(bytes, true).ok()
+    /// Decodes a plan in no time. Returns `None` if it has regular expressions that are not known, or is malformed.
+    pub fn decode_inline(bytes: &[u8], known_patterns: &PatternCache) -> Option<Self> {
+        Self::read(bytes, Some(known_patterns)).ok()
     }
 
-    fn read(bytes: &[u8], refuses_patterns: bool) -> Result<Self, PlanError> {
+    pub(crate) fn read(bytes: &[u8], known_patterns: Option<&PatternCache>) -> Result<Self, PlanError> {
         let version = match bytes.first() {
             None | Some(..=VERSION) => VERSION,
             Some(&VERSION_WITH_PICKS) => VERSION_WITH_PICKS,
             Some(_) => VERSION_WITH_HINTS,
         };
         let reader = &mut Reader::new(bytes, version)?;
-        reader.refuses_patterns = refuses_patterns;
+        reader.known_patterns = known_patterns;
         let measurement = reader.str("the measurement")?;
         let fields = reader.list("the fields", limits::FIELDS_MAX, read_field)?;
         let range = read_range(reader)?;
@@ -189,9 +189,9 @@ pub(crate) fn read_matcher<'a>(reader: &mut Reader<'a>) -> Result<(&'a str, Matc
 
 /// Makes a matcher of what [`read_matcher`] has read.
 pub(crate) fn matcher_of(reader: &Reader<'_>, (tag, op, value): (&str, MatchOp, &str)) -> Result<Matcher, PlanError> {
-    match reader.refuses_patterns && Matcher::is_compiled(op, value) {
-        true => Err(reader.malformed("a pattern").into()),
-        false => Matcher::new(tag, op, value),
+    match reader.known_patterns.filter(|_| Matcher::is_compiled(op, value)) {
+        Some(known) => Ok(reader.check(known.get(tag, op, value).cloned(), "a pattern")?),
+        None => Matcher::new(tag, op, value),
     }
 }
 
@@ -302,13 +302,16 @@ mod tests {
     }
 
     #[test]
-    fn only_plans_without_patterns_are_decoded_inline() {
-        assert_eq!(Plan::decode_inline(&newer_example().encode()), Some(newer_example()));
-        assert_eq!(Plan::decode_inline(&example().encode()), None);
+    fn only_plans_without_new_patterns_are_decoded_inline() {
+        let mut known = PatternCache::default();
+        assert_eq!(Plan::decode_inline(&newer_example().encode(), &known), Some(newer_example()));
+        assert_eq!(Plan::decode_inline(&example().encode(), &known), None);
+        example().matchers.iter().for_each(|matcher| known.add(matcher));
+        assert_eq!(Plan::decode_inline(&example().encode(), &known), Some(example()));
         let pattern = Predicate::Tag(Matcher::new("host", MatchOp::NotRe, "web.*").expect("valid"));
         let builder = Plan::builder("cpu", TimeRange::ALL).fields([("usage".to_owned(), FieldType::F64)]);
         let plan = builder.predicate(Some(Predicate::Not(Box::new(pattern)))).build().expect("valid");
-        assert_eq!(Plan::decode_inline(&plan.encode()), None);
+        assert_eq!(Plan::decode_inline(&plan.encode(), &known), None);
     }
 
     proptest! {

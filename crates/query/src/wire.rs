@@ -3,6 +3,8 @@
 
 use meridian_types::Code;
 
+use crate::PatternCache;
+
 /// Invalid bytes from a peer.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
@@ -38,8 +40,8 @@ impl DecodeError {
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
     len: usize,
-    /// True if a regular expression counts as malformed, so that none is compiled.
-    pub(crate) refuses_patterns: bool,
+    /// If set, any other regular expression counts as malformed, so that none is compiled.
+    pub(crate) known_patterns: Option<&'a PatternCache>,
 }
 
 macro_rules! integer {
@@ -55,14 +57,14 @@ macro_rules! integer {
 impl<'a> Reader<'a> {
     /// Reads `bytes` after their version, which must be `known`.
     pub(crate) fn new(bytes: &'a [u8], known: u8) -> Result<Self, DecodeError> {
-        let mut reader = Self { rest: bytes, len: bytes.len(), refuses_patterns: false };
+        let mut reader = Self { rest: bytes, len: bytes.len(), known_patterns: None };
         let found = reader.u8("the version")?;
         if found == known { Ok(reader) } else { Err(DecodeError::Version { found, known }) }
     }
 
     /// Goes on at a position that [`Reader::position`] has returned for these bytes.
     pub(crate) fn at(bytes: &'a [u8], position: usize) -> Self {
-        Self { rest: &bytes[position..], len: bytes.len(), refuses_patterns: false }
+        Self { rest: &bytes[position..], len: bytes.len(), known_patterns: None }
     }
 
     /// Returns the number of bytes before the next one.

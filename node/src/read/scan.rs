@@ -113,7 +113,7 @@ async fn answer(
     }
     // A long pattern takes seconds to compile, and may have to wait for a thread.
     is_working.store(true, Ordering::Relaxed);
-    let plan = ScanPlan::decode(&*reads.env.work, &request.plan).await.map_err(|failure| status_of(&failure))?;
+    let plan = ScanPlan::decode(&reads, &request.plan).await.map_err(|failure| status_of(&failure))?;
     is_working.store(false, Ordering::Relaxed);
     let database = ScannedDatabase {
         id: DatabaseId(request.database),

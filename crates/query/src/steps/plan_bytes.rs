@@ -20,7 +20,7 @@ use meridian_types::limits;
 use super::{Across, Grid, SeriesFunction, StepPlan, StepQuery};
 use crate::plan_bytes::{matcher_of, put_matchers, read_matcher};
 use crate::wire::{Reader, put_bytes, put_len};
-use crate::{MATCHERS_MAX, Plan, PlanError};
+use crate::{MATCHERS_MAX, PatternCache, Plan, PlanError};
 
 const VERSION_OF_0_2: u8 = 5;
 const VERSION: u8 = 64;
@@ -66,22 +66,22 @@ impl StepPlan {
 
     /// Decodes what [`StepPlan::encode`] wrote. Any other bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, PlanError> {
-        Self::read(bytes, false)
+        Self::read(bytes, None)
     }
 
-    /// Decodes a plan in no time. Returns `None` if it is long, has regular expressions to compile, or is malformed.
-    pub fn decode_inline(bytes: &[u8]) -> Option<Self> {
-        (bytes.len() <= INLINE_BYTES_MAX).then(|| Self::read(bytes, true).ok())?
+    /// Decodes a plan in no time. Returns `None` if it is long, has unknown regular expressions, or is malformed.
+    pub fn decode_inline(bytes: &[u8], known_patterns: &PatternCache) -> Option<Self> {
+        (bytes.len() <= INLINE_BYTES_MAX).then(|| Self::read(bytes, Some(known_patterns)).ok())?
     }
 
-    fn read(bytes: &[u8], refuses_patterns: bool) -> Result<Self, PlanError> {
+    fn read(bytes: &[u8], known_patterns: Option<&PatternCache>) -> Result<Self, PlanError> {
         const WHAT: &str = "the steps";
         let is_downgraded = bytes.first() == Some(&VERSION_OF_0_2);
         let reader = &mut Reader::new(bytes, if is_downgraded { VERSION_OF_0_2 } else { VERSION })?;
-        reader.refuses_patterns = refuses_patterns;
+        reader.known_patterns = known_patterns;
         let sources = if is_downgraded {
             let plans = reader.list("the fields", limits::QUERY_STEP_FIELDS_MAX, |reader| reader.bytes("a field"))?;
-            plans.into_iter().map(|plan| decode_source(reader, plan).map(Arc::new)).collect::<Result<_, _>>()?
+            plans.into_iter().map(|plan| Plan::read(plan, known_patterns).map(Arc::new)).collect::<Result<_, _>>()?
         } else {
             read_sources(reader)?
         };
@@ -143,15 +143,11 @@ fn read_sources(reader: &mut Reader<'_>) -> Result<Vec<Arc<Plan>>, PlanError> {
         })?;
         Ok((plan, own))
     })?;
-    let sources = sources.into_iter().map(|(plan, matchers)| match decode_source(reader, plan)? {
+    let sources = sources.into_iter().map(|(plan, matchers)| match Plan::read(plan, reader.known_patterns)? {
         plan if plan.matchers.is_empty() => Ok(Arc::new(Plan { matchers, ..plan })),
         _ => Err(PlanError::Contradiction),
     });
     sources.collect()
-}
-
-fn decode_source(reader: &Reader<'_>, bytes: &[u8]) -> Result<Plan, PlanError> {
-    if reader.refuses_patterns { Ok(reader.check(Plan::decode_inline(bytes), "a field")?) } else { Plan::decode(bytes) }
 }
 
 fn put_names(out: &mut Vec<u8>, names: &[String]) {

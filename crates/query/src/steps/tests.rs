@@ -434,7 +434,7 @@ fn sources_share_their_matchers() {
     let bytes = plan.encode();
     assert!(bytes.len() < 1 << 20, "{}", bytes.len());
     assert!(StepPlan::decode(&bytes).is_ok_and(|read| read == plan));
-    assert!(StepPlan::decode_inline(&bytes).is_none() && plan.downgraded().is_none());
+    assert!(StepPlan::decode_inline(&bytes, &crate::PatternCache::default()).is_none() && plan.downgraded().is_none());
 }
 
 #[test]

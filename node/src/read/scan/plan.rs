@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_engine::{FileError, Reading, ShardSlices, SliceError, SlicedAnswer, View};
-use meridian_env::{Class, Work, run};
+use meridian_env::{Class, run};
 use meridian_query::{Batches, Plan, StepAnswer, StepPlan};
 use meridian_types::{Failure, ShardId};
 
 use super::steps::StepRun;
 use super::turns::ShardScan;
+use crate::read::ReadPath;
 use crate::scan_memory::SliceMemory;
 
 /// A plan of either kind.
@@ -39,12 +40,12 @@ pub(super) enum ScanAnswer {
 
 impl ScanPlan {
     /// Decodes a plan that a router has sent. Compiling regular expressions can take long, so a plan that may have
-    /// some is decoded on the threads for scans.
-    pub(super) async fn decode(work: &dyn Work, bytes: &Bytes) -> Result<Self, Failure> {
-        if let Some(plan) = Plan::decode_inline(bytes) {
+    /// new ones is decoded on the threads for scans.
+    pub(super) async fn decode(reads: &ReadPath, bytes: &Bytes) -> Result<Self, Failure> {
+        if let Some(plan) = Plan::decode_inline(bytes, &reads.patterns.read()) {
             return Ok(Self::Rows(Arc::new(plan)));
         }
-        if let Some(plan) = StepPlan::decode_inline(bytes) {
+        if let Some(plan) = StepPlan::decode_inline(bytes, &reads.patterns.read()) {
             return Ok(Self::Steps(Arc::new(plan)));
         }
         let bytes = bytes.clone();
@@ -52,7 +53,13 @@ impl ScanPlan {
             true => StepPlan::decode(&bytes).map(Arc::new).map(Self::Steps),
             false => Plan::decode(&bytes).map(Arc::new).map(Self::Rows),
         };
-        run(work, Class::Scan, decode).await.map_err(|error| Failure::new(error.code(), error.to_string()))
+        let plan = run(&*reads.env.work, Class::Scan, decode).await;
+        let plan = plan.map_err(|error| Failure::new(error.code(), error.to_string()))?;
+        // The sources of one selector share their patterns.
+        for matcher in plan.sources().iter().take(1).flat_map(|source| &source.matchers) {
+            reads.patterns.write().add(matcher);
+        }
+        Ok(plan)
     }
 
     /// Returns the plans by which rows are read, one after the other.

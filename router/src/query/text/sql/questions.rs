@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_language::{
     Catalogue, Change, Leaf, NamesLeaf, NamesOf, fields_with_metric, has_metrics, may_be_metric, metric_plan,
 };
-use meridian_query::{Plan, Selection};
+use meridian_query::{PatternCache, Plan, Selection};
 use meridian_sql_wire::{
     FromWorker, SchemaEntry, SqlSession, TableAction, TableChange, TableEntry, ToWorker, encode_rows,
 };
@@ -99,7 +99,7 @@ impl WorkerQuestions {
     ) -> Result<(ToWorker, Vec<u8>), Failure> {
         let env = &driver.service.env;
         if let Some(database) = begins_in {
-            let plan = match Plan::decode_inline(plan) {
+            let plan = match Plan::decode_inline(plan, &PatternCache::default()) {
                 Some(plan) => Ok(plan),
                 None => {
                     let plan = plan.to_vec();
