@@ -4,6 +4,8 @@
 
 use std::ops::Range;
 
+use meridian_types::metrics::is_marker;
+
 use super::ends::Ends;
 use super::samples::Samples;
 use super::sliding::StepValue;
@@ -36,6 +38,11 @@ impl SharedWindows {
         let function = samples.function;
         self.find(samples, grid, steps);
         out.reserve(self.windows.len());
+        if function == SeriesFunction::Newest {
+            // This is the function of a plain selector, so it is the most common.
+            let newest = self.windows.iter().map(|window| (window.step, samples.values[window.rows.end - 1]));
+            return out.extend(newest.filter(|(_, value)| !is_marker(*value)));
+        }
         let of_ends = |window: &StepWindow| Ends::of(samples, &window.rows).value(function, grid, window.step);
         if !function.is_difference() {
             return out.extend(self.windows.iter().filter_map(|window| Some((window.step, of_ends(window)?))));
@@ -82,15 +89,16 @@ impl SharedWindows {
 
 #[cfg(test)]
 mod tests {
+    use meridian_types::metrics::STALE_MARKER;
     use proptest::prelude::*;
 
     use super::*;
 
     const GRID: Grid = Grid { first: 30, every: 10, count: 12, reach: 35 };
 
-    /// Increases of a counter, of which some are resets or no numbers.
+    /// Increases of a counter, of which some are resets, markers or no numbers.
     fn changes() -> impl Strategy<Value = Vec<f64>> {
-        let odd = prop::sample::select(vec![-1e3, -0.0, f64::MAX, f64::INFINITY, f64::NAN]);
+        let odd = prop::sample::select(vec![-1e3, -0.0, f64::MAX, f64::INFINITY, f64::NAN, STALE_MARKER]);
         prop::collection::vec(prop_oneof![30 => 0.0..9.0, 5 => Just(0.0), 1 => odd], 30)
     }
 
@@ -115,8 +123,9 @@ mod tests {
             for (list, first_step, start, changes) in series {
                 let mut samples = Samples::new(function);
                 samples.extend(lists[list].iter().zip(changes).scan((0, start), |last: &mut (i64, f64), (gap, more)| {
-                    *last = (last.0 + gap, last.1 + more);
-                    Some(*last)
+                    let is_stale = is_marker(more);
+                    *last = (last.0 + gap, if is_stale { last.1 } else { last.1 + more });
+                    Some(if is_stale { (last.0, more) } else { *last })
                 }));
                 let mut found = Vec::new();
                 shared.slide(&samples, &GRID, first_step..GRID.count, &mut found);
