@@ -63,10 +63,14 @@ const SQL_QUERY: Budget = Budget {
     rows: Some(QUERY_ROWS),
     limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 3_850.0)],
 };
-const COUNT: Budget = Budget { work: "a count of 80 series", rows: Some(80), limits: &[(Allocations, 4_550.0)] };
+const COUNT: Budget = Budget { work: "a count of 80 series", rows: Some(80), limits: &[(Allocations, 4_400.0)] };
+const NEWEST_ROWS: Budget =
+    Budget { work: "the newest rows of 80 series", rows: Some(80), limits: &[(Allocations, 5_690.0)] };
 const SQL_WINDOW: Budget =
     Budget { work: "a window function in SQL", rows: Some(10 * QUERY_ROWS), limits: &[(Allocations, 8_900.0)] };
 const PANEL: Budget = Budget { work: "a rate of 88 series", rows: Some(88), limits: &[(Allocations, 2_630.0)] };
+const PATTERN_PANEL: Budget =
+    Budget { work: "the same with a pattern", rows: Some(88), limits: &[(Allocations, 3_040.0)] };
 const SERIES_IN_MEMORY: Budget = Budget {
     work: "a series in memory",
     rows: Some(1),
@@ -118,6 +122,7 @@ fn common_work_stays_within_its_budget() {
     let violations = cluster::simulate(async |cluster| {
         let client = Client::new(&cluster.env);
         let count = requests::query("/query", DATABASE, "SELECT count(f0) FROM cpu");
+        let newest = requests::query("/query", DATABASE, "SELECT last(f0) FROM cpu GROUP BY host");
         let text = "SELECT count(l) FROM (SELECT lag(level) OVER (PARTITION BY host ORDER BY time) AS l FROM load)";
         let window = requests::query("/api/v3/query_sql", DATABASE, text);
         let measured = [
@@ -131,8 +136,10 @@ fn common_work_stays_within_its_budget() {
             (RARE_SCRAPE, rare_scrape(&cluster, &client).await),
             (ONE_SHARD_QUERY, one_shard_query(&cluster, &client).await),
             (COUNT, answer(&cluster, &client, count, ",4400]").await),
+            (NEWEST_ROWS, answer(&cluster, &client, newest, r#"{"host":"h79"}"#).await),
             (SQL_WINDOW, answer(&cluster, &client, window, ":3590}").await),
-            (PANEL, answer(&cluster, &client, requests::panel(), "\"values\":[[").await),
+            (PANEL, answer(&cluster, &client, requests::panel(""), "\"values\":[[").await),
+            (PATTERN_PANEL, answer(&cluster, &client, requests::panel("d."), "\"values\":[[").await),
         ];
         Vec::from_iter(measured.iter().flat_map(|(budget, counts)| budget.violations(counts)))
     });

@@ -82,10 +82,12 @@ pub(crate) fn query(path: &str, database: &str, text: &str) -> HttpRequest {
     get(&format!("{path}?db={database}&q={}", text.replace(' ', "+").replace('=', "%3D")))
 }
 
-/// Returns a panel over the first minute of one metric, which has eight series on each host.
-pub(crate) fn panel() -> HttpRequest {
+/// Returns a panel over the first minute of one metric, which has eight series on each host. A pattern
+/// chooses among their devices.
+pub(crate) fn panel(pattern: &str) -> HttpRequest {
+    let devices = if pattern.is_empty() { String::new() } else { format!("%7Bdevice%3D~'{pattern}'%7D") };
     let range = format!("start={FIRST_SECOND}&end={}&step=1", FIRST_SECOND + 60);
-    get(&format!("/prometheus/{DATABASE}/api/v1/query_range?{range}&query=sum(rate(node_metric_7%5B1m%5D))"))
+    get(&format!("/prometheus/{DATABASE}/api/v1/query_range?{range}&query=sum(rate(node_metric_7{devices}%5B1m%5D))"))
 }
 
 /// Returns one scrape of a host. Three quarters of the series keep their value, as those of a node exporter do.

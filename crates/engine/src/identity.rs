@@ -58,7 +58,7 @@ impl<'k> SeriesIdentity<'k> {
     }
 
     /// Returns the tags as a plan sees them.
-    pub(crate) fn tags_for(self, plan: &Plan) -> impl Iterator<Item = EncodedTag<'k>> + use<'k> {
+    pub(crate) fn tags_for(self, plan: &Plan) -> impl Iterator<Item = EncodedTag<'k>> + Clone + use<'k> {
         let hides_name = self.hides_name(plan);
         self.tags().filter(move |tag| !(hides_name && tag.is_named(metrics::NAME_TAG)))
     }
@@ -66,6 +66,15 @@ impl<'k> SeriesIdentity<'k> {
     /// Unpacks the key as a plan sees it.
     pub(crate) fn key_for(self, plan: &Plan) -> SeriesKey {
         if self.hides_name(plan) { self.key_without_name() } else { self.key() }
+    }
+
+    /// Unpacks enough of the key to tell its group in a plan.
+    pub(crate) fn group_key_for(self, plan: &Plan) -> SeriesKey {
+        if plan.without {
+            return self.key_for(plan);
+        }
+        let grouped = self.tags_for(plan).filter(|tag| plan.group_by.iter().any(|name| tag.is_named(name)));
+        SeriesKey::from_encoded_tags(grouped.take(plan.group_by.len()))
     }
 
     /// Unpacks the key without the tag `__name__`.

@@ -106,6 +106,13 @@ impl Prepared {
         columns.all(|(at, column)| matches!(column, Node::Operand(Operand::Input(input)) if *input == at))
     }
 
+    /// True if the columns are the results of the calls.
+    pub(super) fn is_as_folded(&self) -> bool {
+        let is_call =
+            |(at, column): (usize, &Node)| matches!(column, Node::Operand(Operand::Call(call)) if *call == at);
+        self.columns.len() == self.calls.len() && self.columns.iter().enumerate().all(is_call)
+    }
+
     /// True if columns of the source stand beside the one selector whose row they come from.
     pub(super) fn has_companions(&self) -> bool {
         !self.is_raw() && matches!(self.outputs.first(), Some((Operand::Input(_), _)))

@@ -78,6 +78,12 @@ impl ValueColumn {
         }
     }
 
+    /// True if the keys of two series decide between their values of one time. For all other aggregates, values that
+    /// only their keys tell apart give the same result.
+    pub(crate) fn is_decided_by_keys(&self) -> bool {
+        matches!(self.aggregate, Some(Aggregate::First | Aggregate::Last))
+    }
+
     /// True for the time of a value in place of the value.
     pub(crate) fn gives_time(&self) -> bool {
         use Aggregate::{FirstTime, LastTime, MaxTime, MinTime};

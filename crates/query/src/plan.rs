@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, Timestamp, limits, metrics, name_is_valid};
 
-use crate::cell::{Cell, ValueColumn};
+use crate::cell::ValueColumn;
 use crate::{Aggregate, Condition, Matcher, PlanError, PlanHints, Predicate, StatisticsRule};
 
 /// Limit on the matchers of one plan.
@@ -152,11 +152,9 @@ impl Plan {
         self.without || !self.group_by.is_empty()
     }
 
-    /// True if the answer depends on the series that a row belongs to, once that has passed the matchers.
-    pub fn needs_series_keys(&self) -> bool {
-        // Keys decide among first or last values of the same time.
-        let has_ties = |kind: &ValueColumn| matches!(Cell::empty(*kind), Cell::Edge(_));
-        self.is_raw() || self.is_grouped() || self.predicate.is_some() || self.value_columns().iter().any(has_ties)
+    /// True if the answer depends on more of a series' tags than its group, once that has passed the matchers.
+    pub fn needs_whole_keys(&self) -> bool {
+        self.is_raw() || self.predicate.is_some() || self.value_columns().iter().any(ValueColumn::is_decided_by_keys)
     }
 
     /// Returns the test for rows whose statistics are enough, or `None` if this plan needs single rows.

@@ -79,11 +79,16 @@ impl PlanColumns {
         }
     }
 
+    /// Unpacks the key of a series as the plan sees it.
+    pub(super) fn key_of(&self, series: SeriesIdentity<'_>) -> SeriesKey {
+        if self.hides_name_tag { series.key_without_name() } else { series.key() }
+    }
+
     /// Returns the rows as the plan sees them, if there are any. Stale markers go only after the merge, because each
     /// overwrites an earlier value of its time.
     pub(super) fn rows(
         &self,
-        series: Option<SeriesIdentity<'_>>,
+        key: impl FnOnce() -> SeriesKey,
         merged: &MergedRows,
         known: Vec<RowStatistics>,
     ) -> Option<SeriesRows> {
@@ -91,13 +96,8 @@ impl PlanColumns {
         if times.is_empty() && known.is_empty() {
             return None;
         }
-        let key = match series {
-            Some(series) if self.hides_name_tag => series.key_without_name(),
-            Some(series) => series.key(),
-            None => SeriesKey::from_encoded_tags(std::iter::empty()),
-        };
         let columns = self.fields.iter().map(|field| field.and_then(|column| merged.values(column))).collect();
-        let mut rows = SeriesRows { key, times, columns, known };
+        let mut rows = SeriesRows { key: key(), times, columns, known };
         if self.pushdown.skips_stale_markers {
             rows.drop_stale_markers();
         }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use meridian_query::{NeededRange, SeriesQuota, SeriesRows};
+use meridian_query::{NeededRange, Plan, SeriesQuota, SeriesRows};
 use meridian_types::TimeRange;
 
 use crate::Engine;
@@ -25,6 +25,8 @@ const STEP_BYTES_MAX: usize = 8 << 20;
 const END_BYTES: usize = 64 << 10;
 /// Rows of such an end that are worth a part of their own.
 const END_ROWS: u64 = if cfg!(test) { 2 } else { 512 };
+/// A series with so few rows is read whole, even if its newest row is enough.
+const FEW_ROWS: u64 = if cfg!(test) { 2 } else { 16 };
 
 /// Reading more rows than this takes milliseconds.
 const LONG_ROWS: u64 = 1 << 16;
@@ -42,8 +44,9 @@ pub struct Reading {
     rows_max: u64,
     /// True if no series has more rows in files than `rows_max`.
     are_short: bool,
-    /// If not, rows come with an empty key. Unpacking one is a sixth of the work for a short series.
-    pub(super) has_keys: bool,
+    /// If set, keys have only the tags by which this plan groups. Unpacking all is a sixth of the work for a short
+    /// series.
+    pub(super) grouped_by: Option<Arc<Plan>>,
     /// Series that are not begun yet.
     series: std::vec::IntoIter<ViewedSeries>,
     pub(super) open: Option<OpenSeries>,
@@ -92,7 +95,7 @@ impl Reading {
             rows_max,
             bytes_max: STEP_BYTES_MAX,
             are_short,
-            has_keys: true,
+            grouped_by: None,
             series,
             open: None,
             failure,
@@ -253,9 +256,8 @@ impl Reading {
                     after_cutoff(older.map(TimeRange::end), range).expect("the newest row is behind the older part");
                 let Some(range) = occupied_range(range, &extents) else { return Ok(None) };
                 let rows = newest_rows.unwrap_or(END_ROWS.max(rows.unwrap_or(0)));
-                if newest_rows.is_none()
-                    && extents.iter().map(|one| one.rows_inside(range)).sum::<u64>() <= 2 * END_ROWS
-                {
+                let whole_rows_max = if newest_rows.is_some() { FEW_ROWS } else { 2 * END_ROWS };
+                if extents.iter().map(|one| one.rows_inside(range)).sum::<u64>() <= whole_rows_max {
                     vec![range]
                 } else if *newest_first {
                     split_newest_first(range, extents, self.rows_max, rows)
@@ -292,8 +294,11 @@ impl Reading {
             open.parts.push_front(if newest_first { older } else { newer });
         }
         let merged = columns.merge(rows, range);
-        let identity = self.has_keys.then(|| series.identity());
-        Ok(columns.rows(identity, &merged, statistics).map_or(Step::Nothing, Step::Rows))
+        let key = || match &self.grouped_by {
+            Some(plan) => series.identity().group_key_for(plan),
+            None => columns.key_of(series.identity()),
+        };
+        Ok(columns.rows(key, &merged, statistics).map_or(Step::Nothing, Step::Rows))
     }
 }
 

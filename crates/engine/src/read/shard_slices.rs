@@ -100,7 +100,7 @@ impl ShardSlices {
         };
         reading.limit_bytes(bytes_max / 2);
         run.limit_bytes(bytes_max);
-        let needed = reading.next_series().map(|series| run.needed_of(|| series.identity().key_for(&self.plan)));
+        let needed = reading.next_series().map(|series| run.needed_of(|| series.identity().group_key_for(&self.plan)));
         if let Some(needed) = needed
             && let Step::Rows(rows) = reading.step(&needed)?
         {
@@ -144,7 +144,7 @@ impl ShardSlices {
             return;
         };
         let mut reading = self.view.subset(series, self.slice.range(&self.plan)).read();
-        reading.has_keys = self.plan.needs_series_keys();
+        reading.grouped_by = (!self.plan.needs_whole_keys()).then(|| Arc::clone(&self.plan));
         self.running = Some(Box::new((reading, Execution::new(Arc::clone(&self.plan), self.slice.clone()))));
     }
 
@@ -157,7 +157,8 @@ impl ShardSlices {
     /// Does a step of the sort. Returns true if it was the last.
     fn sort(&mut self) -> bool {
         let next = self.view.series[self.sort_keys.len()..].iter().take(STEP_SERIES);
-        self.sort_keys.extend(next.map(|series| self.plan.group_sort_key(&series.identity().key_for(&self.plan))));
+        let keys = next.map(|series| series.identity().group_key_for(&self.plan));
+        self.sort_keys.extend(keys.map(|key| self.plan.group_sort_key(&key)));
         if self.sort_keys.len() == self.series() {
             let mut all: Vec<_> =
                 std::mem::take(&mut self.sort_keys).into_iter().zip(self.view.series.drain(..)).collect();
@@ -194,7 +195,7 @@ impl ShardSlices {
     }
 
     fn group_of(&self, series: &ViewedSeries) -> SliceBound {
-        SliceBound::before_group(&self.plan, &series.identity().key_for(&self.plan))
+        SliceBound::before_group(&self.plan, &series.identity().group_key_for(&self.plan))
     }
 
     fn finish(&mut self) -> Result<(), SliceError> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_language::{Name, Result};
 
 use super::SelectPlan;
+use crate::math::is_nan;
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::series::SeriesBuilder;
 
@@ -55,15 +56,26 @@ impl SelectStream {
         Ok(None)
     }
 
-    fn begin_group(&mut self, key: &Arc<GroupKey>) {
+    /// Returns false if the answer leaves the group out.
+    fn begin_group(&mut self, key: &Arc<GroupKey>) -> bool {
         let before = self.key.replace(Arc::clone(key));
         self.number = if before.is_some_and(|before| before.name == key.name) { self.number + 1 } else { 0 };
         self.rows = 0;
         if self.number >= self.plan.series.end {
             self.skip(&key.name);
-        } else if self.number >= self.plan.series.start && self.skipped.as_ref() != Some(&key.name) {
-            self.series = Some(SeriesBuilder::new(&self.plan, key, self.is_by_time));
+            return false;
         }
+        self.number >= self.plan.series.start && self.skipped.as_ref() != Some(&key.name)
+    }
+
+    /// True if the shards have computed the only row of a group just as the answer has it. With many series, most of
+    /// the work would otherwise be to begin and end them.
+    fn is_finished_row(&self, part: &SeriesPart) -> bool {
+        part.is_folded
+            && self.plan.frame.windows.is_none()
+            && self.plan.rows.contains(&0)
+            && self.plan.prepared.is_as_folded()
+            && part.values.iter().all(|value| !value.is_null() && !is_nan(value))
     }
 }
 
@@ -90,7 +102,13 @@ impl RowSource for SelectStream {
                     continue;
                 }
                 (Pulled::Part(part), None) => {
-                    self.begin_group(&part.key);
+                    if !self.begin_group(&part.key) {
+                        continue;
+                    }
+                    if self.is_finished_row(&part) {
+                        return Ok(Pulled::Part(SeriesPart { is_folded: false, ..part }));
+                    }
+                    self.series = Some(SeriesBuilder::new(&self.plan, &part.key, self.is_by_time));
                     part
                 }
             };

@@ -39,6 +39,8 @@ pub(super) struct Windows {
     groups_max: usize,
     kinds: Vec<ValueColumn>,
     last_key: Option<Arc<SeriesKey>>,
+    /// If not, all cells share an empty key, which is sent once for a batch.
+    keeps_keys: bool,
     /// Memory of one window without its texts.
     window_bytes: usize,
     has_text: bool,
@@ -59,6 +61,7 @@ impl Windows {
             count: 0,
             keep,
             groups_max,
+            keeps_keys: kinds.iter().any(ValueColumn::is_decided_by_keys),
             kinds,
             last_key: None,
             window_bytes,
@@ -86,7 +89,9 @@ impl Windows {
         needed: &NeededRange,
         bytes_max: usize,
     ) -> Result<Option<SliceBound>, ExecError> {
-        let (group, key) = (plan.group_of(&series.key), share(&mut self.last_key, &series.key));
+        let group = plan.group_of(&series.key);
+        let no_key = SeriesKey::from_encoded_tags(std::iter::empty());
+        let key = share(&mut self.last_key, if self.keeps_keys { &series.key } else { &no_key });
         // The group's windows are taken out meanwhile, so that it is looked up once and not for each window.
         let mut windows = self.take_group(&group);
         let mut end = None;
