@@ -53,6 +53,12 @@ use_conda() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/env/bin:$PATH"
 }
 
+# use_apple_rust: puts `apple-rustc` on the PATH, which has the standard library of macOS.
+use_apple_rust() {
+    install_once apple-rust 1.96.0 install_apple_rust 1.96.0
+    export PATH="$MERIDIAN_TEST_TOOLS/apple-rust/programs:$PATH"
+}
+
 # use_npm NAME PACKAGE@VERSION...: lets Node.js find these packages, which share a folder of that name.
 use_npm() {
     install_once "$1" "${*:2}" install_npm "${@:2}"
@@ -245,6 +251,12 @@ unpack_debian_unstable() (
 
 install_conda() {
     timeout 300 micromamba create --quiet --yes --prefix "$1/env" --override-channels --channel conda-forge "$2"
+}
+
+install_apple_rust() {
+    timeout 300 micromamba create --quiet --yes --prefix "$1/env" --override-channels --channel conda-forge --no-deps \
+        {rust,rust-std-aarch64-apple-darwin,"rust-std-$(rustc --print host-tuple)"}="$2" &&
+        mkdir -p "$1/programs" && ln -sf ../env/bin/rustc "$1/programs/apple-rustc"
 }
 
 install_pypi() {

@@ -161,12 +161,15 @@ fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
     }
 }
 
-fn start(cli: Cli) -> Result<(), CliError> {
+fn start(mut cli: Cli) -> Result<(), CliError> {
     if matches!(
         cli.command,
         Command::Node(_) | Command::Router(_) | Command::Dev(_) | Command::Client(ClientCommand::Connect(_))
     ) {
-        real::ignore_hangup();
+        let was_ignored = real::ignore_hangup();
+        if let Command::Dev(args) = &mut cli.command {
+            args.ends_with_terminal = !was_ignored && real::is_in_foreground();
+        }
     }
     if let Command::Client(ClientCommand::Connect(args)) = &cli.command {
         let server = cli.server.iter().map(|server| format!("--server={server}"));

@@ -7,6 +7,7 @@ mod here; // all parts in this process
 mod record; // settings and addresses that are kept in the directory
 
 use std::convert::Infallible;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,14 +42,16 @@ const ASK_EVERY: Duration = Duration::from_millis(20);
 
 /// Start a whole cluster on this machine: storage nodes and a router, replicated and fsynced
 ///
-/// The data is in --data and is there again at the next start. Ctrl-C stops it.
+/// The data is in --data and is there again at the next start. Ctrl-C stops it, and so does closing the terminal in
+/// whose foreground it was started.
 ///
 /// With --demo and --processes, kill the process of a node and watch the console: the others run on.
 ///
 /// Example: meridian dev --data ./meridian-data
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Write 100 simulated sensors to the database `demo`: a day of history, then a row each every second
+    /// Write 100 simulated sensors to the database `demo`: a day of history, then a row each every second, kept
+    /// for two days
     #[arg(long)]
     demo: bool,
     /// Where all data goes
@@ -80,6 +83,9 @@ pub(crate) struct Args {
     /// Allow addresses that other machines can reach, although there is no TLS
     #[arg(long)]
     insecure_listen: bool,
+    /// True if it was started in the foreground of a terminal, and not under `nohup`.
+    #[arg(skip)]
+    pub(crate) ends_with_terminal: bool,
 }
 
 impl Args {
@@ -187,8 +193,11 @@ pub(crate) async fn run(
     let mut port_claim = None;
     if args.router.postgres.is_none() && env.sql_workers.is_some() {
         let _held = (env.net.listen(&args.http).await, env.net.listen(&args.grpc).await);
-        port_claim = env.net.listen(POSTGRES_CLAIM).await.ok();
-        let wanted = if port_claim.is_some() { POSTGRES } else { "127.0.0.1:0" };
+        let claim = env.net.listen(POSTGRES_CLAIM).await;
+        // macOS has only one address of loopback, and so nothing to claim.
+        let is_claimed_by_other = claim.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
+        port_claim = claim.ok();
+        let wanted = if is_claimed_by_other { "127.0.0.1:0" } else { POSTGRES };
         args.router.postgres = Some(free_address(&env, wanted).await?.local_addr());
     }
     let admin_token = credentials::admin_token(&env, &args.admin_token_file).await?;
@@ -221,6 +230,7 @@ async fn live(
     let end = tokio::select! {
         biased;
         () = signals.first() => Ok(()),
+        () = meridian_env::real::terminal_closed(env), if args.ends_with_terminal => Ok(()),
         Err(failed) = up(env, (args, changes), &mut record, &mut parts) => Err(failed),
     };
     output::say("stopping …");

@@ -3,6 +3,7 @@
 //! A row that is written again replaces itself with the same values. So a restart or a retry need not know what is
 //! stored, and leaves neither duplicates nor gaps.
 
+mod expiry; // deletes old readings
 mod weather; // readings of the sensors, pure
 
 use std::convert::Infallible;
@@ -17,6 +18,7 @@ use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, Failure, Kind, Timestamp, ValueRef};
 
+use self::expiry::DemoExpiry;
 use self::weather::{Device, SensorReading};
 use super::READY_MAX;
 
@@ -33,6 +35,7 @@ const BACKLOG_SECONDS: i64 = 5 * MINUTE_SECONDS;
 pub(super) struct DemoWriter {
     env: Env,
     writer: Writer,
+    expiry: DemoExpiry,
     /// Unix time from which rows are still to be written.
     next_second: i64,
 }
@@ -42,15 +45,25 @@ impl DemoWriter {
     pub(super) async fn start(env: &Env, router: &str, secret: Option<&Secret>) -> Result<Self, Failure> {
         let token = secret.map(|secret| BearerToken::new(secret.expose())).transpose()?.unwrap_or_default();
         let database = create_database(env, router, token.clone()).await?;
+        let expiry = DemoExpiry::new(env, router, token.clone());
         let writer = Writer::open_with_token(env, connect(env, router), token, DATABASE, WriterSettings::default());
         let next_second = env.clock.wall().nanos() / SECOND_NANOS;
-        let mut demo = Self { env: env.clone(), writer, next_second };
+        let mut demo = Self { env: env.clone(), writer, expiry, next_second };
         demo.store(history(&database, next_second)).await?;
         Ok(demo)
     }
 
+    /// Writes new rows, and deletes old ones.
+    pub(super) async fn run(self) -> Infallible {
+        tokio::select! {
+            biased;
+            never = self.expiry.clone().run() => never,
+            never = self.write_forever() => never,
+        }
+    }
+
     /// Writes a row for each device every second. Says once that writes do not succeed, and once that they do again.
-    pub(super) async fn run(mut self) -> Infallible {
+    async fn write_forever(mut self) -> Infallible {
         let mut was_stored = true;
         loop {
             let end = self.env.clock.wall().nanos() / SECOND_NANOS + 1;

@@ -29,8 +29,8 @@ impl Clock for SystemClock {
     fn since_boot(&self) -> Duration {
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: the call writes only to `time`, which outlives it.
-        let result = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
-        assert_eq!(result, 0, "Linux has CLOCK_BOOTTIME");
+        let result = unsafe { libc::clock_gettime(super::system::BOOT_CLOCK, &raw mut time) };
+        assert_eq!(result, 0, "the system has this clock");
         Duration::from_secs(time.tv_sec.unsigned_abs()) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
     }
 

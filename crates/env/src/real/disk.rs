@@ -3,12 +3,12 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use meridian_types::Timestamp;
 
+use super::system;
 use crate::{Disk, File, FileStatus, Lock, Open, VolumeSpace, is_full};
 
 /// Zeros for filling files. Static, because a buffer of zeros would have to be cleared anew for each write.
@@ -159,19 +159,6 @@ struct OpenFile {
     path: PathBuf,
 }
 
-impl OpenFile {
-    /// Waits for the pages that are being written to the disk, and begins to write all other changed ones.
-    #[expect(unsafe_code, reason = "the standard library can only sync a file")]
-    fn start_writeback(&self) -> io::Result<()> {
-        let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE;
-        // SAFETY: the descriptor is open, and the call touches no memory of this process.
-        if unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, flags) } == 0 {
-            return Ok(());
-        }
-        after_writeback_error(io::Error::last_os_error(), &self.path)
-    }
-}
-
 /// Decides what an error of `sync_file_range` means for the file at `path`.
 fn after_writeback_error(error: io::Error, path: &Path) -> io::Result<()> {
     match error.raw_os_error() {
@@ -192,13 +179,8 @@ impl File for OpenFile {
         }
     }
 
-    #[expect(unsafe_code, reason = "the standard library has no read that refuses to wait")]
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
-        let Ok(offset) = libc::off_t::try_from(offset) else { return false };
-        let part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
-        // SAFETY: the descriptor is open, and the call writes only to `buffer`, which is borrowed until it returns.
-        let read = unsafe { libc::preadv2(self.file.as_raw_fd(), &raw const part, 1, offset, libc::RWF_NOWAIT) };
-        usize::try_from(read) == Ok(buffer.len())
+        system::read_cached(&self.file, buffer, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -208,7 +190,7 @@ impl File for OpenFile {
     fn write_bulk_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         for (piece, at) in bytes.chunks(PIECE_BYTES).zip((offset..).step_by(PIECE_BYTES)) {
             self.write_at(piece, at)?;
-            self.start_writeback()?;
+            system::start_writeback(&self.file).or_else(|error| after_writeback_error(error, &self.path))?;
         }
         Ok(())
     }
@@ -217,32 +199,22 @@ impl File for OpenFile {
         self.file.sync_data().map_err(not_synced("sync", &self.path))
     }
 
-    #[expect(unsafe_code, reason = "the standard library cannot drop cached pages")]
     fn sync_and_evict(&self) -> io::Result<()> {
         // The kernel drops only clean pages.
         self.sync_data()?;
-        // SAFETY: the descriptor is open, and the call touches no memory of this process.
-        match unsafe { libc::posix_fadvise(self.file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) } {
-            // Some sandboxes lack or forbid the call, and a node must start there, too.
-            0 | libc::ENOSYS | libc::EPERM => Ok(()),
-            code => Err(with_path("drop the cached pages of", &self.path)(io::Error::from_raw_os_error(code))),
-        }
+        system::evict(&self.file).map_err(with_path("drop the cached pages of", &self.path))
     }
 
     fn len(&self) -> io::Result<u64> {
         self.file.metadata().map(|m| m.len()).map_err(with_path("read the length of", &self.path))
     }
 
-    #[expect(unsafe_code, reason = "the standard library cannot allocate blocks")]
     fn allocate(&self, to: u64) -> io::Result<()> {
-        // SAFETY: the descriptor is open, and the call touches no memory of this process.
-        if unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, to.cast_signed()) } == 0 {
-            return Ok(());
-        }
-        match io::Error::last_os_error() {
-            error if is_full(&error) => Err(with_path("allocate", &self.path)(error)),
+        match system::allocate(&self.file, to) {
+            Ok(()) => Ok(()),
+            Err(error) if is_full(&error) => Err(with_path("allocate", &self.path)(error)),
             // Not every file system has the call.
-            _ => self.reserve_zeroed(to),
+            Err(_) => self.reserve_zeroed(to),
         }
     }
 

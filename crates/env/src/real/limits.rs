@@ -9,6 +9,8 @@ use std::path::Path;
 use crate::VolumeSpace;
 
 const NOTHING: libc::rlimit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+/// The limit on open files that macOS always grants. It reports no hard limit, and may refuse more than this.
+const MACOS_FILES_MAX: u64 = 10_240;
 
 fn open_files() -> io::Result<libc::rlimit> {
     let mut limit = NOTHING;
@@ -27,26 +29,22 @@ pub fn open_files_limit() -> io::Result<u64> {
 /// Raises the limit on open files as far as this process may. Returns the limit that holds from then on.
 pub(super) fn raise_open_files() -> io::Result<u64> {
     let limit = open_files()?;
-    if limit.rlim_cur == limit.rlim_max {
-        return Ok(limit.rlim_cur);
+    for wanted in [limit.rlim_max, MACOS_FILES_MAX.min(limit.rlim_max)] {
+        let raised = libc::rlimit { rlim_cur: wanted, ..limit };
+        // SAFETY: the call reads one value of the type that it is given.
+        if wanted > limit.rlim_cur && unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) } == 0 {
+            tracing::info!(from = limit.rlim_cur, to = wanted, "raised the limit on open files");
+            return Ok(wanted);
+        }
     }
-    let highest = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
-    // SAFETY: the call reads one value of the type that it is given.
-    if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const highest) } != 0 {
-        return Ok(limit.rlim_cur);
-    }
-    tracing::info!(from = limit.rlim_cur, to = limit.rlim_max, "raised the limit on open files");
-    Ok(limit.rlim_max)
+    Ok(limit.rlim_cur)
 }
 
 /// Returns the memory of the machine. Needs no file of `/proc`.
 pub(super) fn machine_memory_bytes() -> Option<u64> {
-    // SAFETY: zeros are a valid value of this type, and the call writes one value of the type.
-    let (done, found) = unsafe {
-        let mut found: libc::sysinfo = std::mem::zeroed();
-        (libc::sysinfo(&raw mut found), found)
-    };
-    (done == 0).then(|| found.totalram.saturating_mul(found.mem_unit.into()))
+    // SAFETY: the call touches no memory.
+    let setting = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+    Some(setting(libc::_SC_PHYS_PAGES)?.saturating_mul(setting(libc::_SC_PAGESIZE)?))
 }
 
 /// Returns the space of the file system of `path`.
@@ -65,20 +63,23 @@ pub(super) fn space(path: &Path) -> io::Result<VolumeSpace> {
         return Err(io::Error::new(io::ErrorKind::Unsupported, "the file system does not report its size"));
     }
     Ok(VolumeSpace {
-        free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
-        total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
+        free_bytes: bytes_of(found.f_bavail, found.f_frsize),
+        total_bytes: bytes_of(found.f_blocks, found.f_frsize),
     })
+}
+
+/// macOS counts blocks in 32 bits.
+fn bytes_of(blocks: impl Into<u64>, block_bytes: u64) -> u64 {
+    blocks.into().saturating_mul(block_bytes)
 }
 
 /// Ends the process at once, without a core file. The memory may be many gigabytes, and the reason for the abort may be
 /// that very disk.
 pub fn abort() -> ! {
     let none = NOTHING;
-    // SAFETY: neither call touches memory of this process.
-    unsafe {
-        libc::setrlimit(libc::RLIMIT_CORE, &raw const none);
-        libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0);
-    }
+    // SAFETY: the call reads one value of the type that it is given.
+    unsafe { libc::setrlimit(libc::RLIMIT_CORE, &raw const none) };
+    super::system::forbid_dumps();
     std::process::abort()
 }
 

@@ -17,6 +17,7 @@ mod names;
 mod net;
 mod priority;
 mod process;
+mod system;
 mod text_file;
 mod tls;
 mod udp;
@@ -34,7 +35,7 @@ use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvTrees, Rng, Secret, Tasks
 pub use audit::{audit_file, log_file};
 pub use capacity::{available_cores, available_memory_bytes};
 pub use file_modes::make_files_private_unless_shared;
-pub use hangup::{ignore_hangup, reload_on_hangup};
+pub use hangup::{ignore_hangup, is_in_foreground, reload_on_hangup, terminal_closed};
 pub use limits::{abort, make_files_private, open_files_limit};
 pub use line_file::append_lines;
 pub use memory::use_small_pages;

@@ -5,6 +5,9 @@ use crate::Class;
 
 /// Sets the priority of the calling thread: with a lower one, it yields where other threads want the same processor.
 pub(super) fn set_for(class: Class) {
+    if !super::system::HAS_THREAD_PRIORITIES {
+        return;
+    }
     // SAFETY: the call touches no memory. On Linux it affects the calling thread alone, and lowering a priority is
     // always allowed.
     let _new = unsafe { libc::nice(added_niceness(class)) };
@@ -34,7 +37,8 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         for class in Class::ALL {
             let seen = runtime.block_on(run(&*env.work, class, niceness));
-            let lower = if class.gives_way() { super::added_niceness(class) } else { 0 };
+            let is_lowered = class.gives_way() && real::system::HAS_THREAD_PRIORITIES;
+            let lower = if is_lowered { super::added_niceness(class) } else { 0 };
             assert_eq!(seen, (niceness() + lower).min(19), "{class:?}");
         }
     }

@@ -10,18 +10,15 @@ use std::process::{Child, Command, ExitStatus};
 pub struct Process(Child);
 
 impl Process {
-    /// Starts `command` in a process group of its own, so that ctrl-C reaches the parent alone. The child gets SIGTERM
-    /// when the thread that started it ends for any reason, so call this from a thread that lives as long as the
-    /// process.
+    /// Starts `command` in a process group of its own, so that ctrl-C reaches the parent alone. On Linux, the child
+    /// gets SIGTERM when the thread that started it ends for any reason, so call this from a thread that lives as long
+    /// as the process.
     pub fn start(mut command: Command) -> io::Result<Self> {
         command.process_group(0);
         // SAFETY: the closure calls one function that is safe between fork and exec, and touches no memory of the
         // parent.
         unsafe {
-            command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM) {
-                0 => Ok(()),
-                _ => Err(io::Error::last_os_error()),
-            });
+            command.pre_exec(|| super::system::signal_at_death_of_parent(libc::SIGTERM));
         }
         command.spawn().map(Self)
     }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::limits::open_files_limit;
+use super::system::read_proc;
 use crate::Usage;
 
 /// Clock ticks per second in `/proc/PID/stat`. The value is the same on all Linux architectures that we build for.
@@ -14,7 +15,7 @@ pub(super) fn usage() -> Option<Usage> {
     // Listing the directory opens it, so one descriptor is not counted.
     let open_files = std::fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as u64;
     Some(Usage {
-        cpu: cpu(&std::fs::read_to_string("/proc/self/stat").ok()?)?,
+        cpu: cpu(&read_proc("self/stat")?)?,
         resident_bytes: resident_bytes().unwrap_or(0),
         open_files,
         open_files_max: open_files_limit().ok()?,
@@ -22,7 +23,7 @@ pub(super) fn usage() -> Option<Usage> {
 }
 
 pub(super) fn resident_bytes() -> Option<u64> {
-    size_in(&std::fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+    size_in(&read_proc("self/status")?, "VmRSS:")
 }
 
 /// Returns the bytes in a line such as `VmRSS:  12 kB`.

@@ -1,5 +1,5 @@
 //! Runs this program again as a worker, and takes from such a process all that it does not need.
-#![expect(unsafe_code, reason = "to set limits, and to die with the parent, are C functions")]
+#![expect(unsafe_code, reason = "to set limits is a C function")]
 #![expect(clippy::disallowed_methods, reason = "the place that the bans name")]
 
 use std::io;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::system;
 use super::usage::size_in;
 use crate::{Class, Io, Worker, WorkerProcess, Workers};
 
@@ -37,9 +38,9 @@ pub fn confine_as_worker(data_bytes_max: u64) -> io::Result<UnixStream> {
     // Some containers have no /proc, or do not allow this. The limit on data still holds there.
     drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
     super::priority::set_for(Class::LongScan);
-    // SAFETY: the call touches no memory.
-    check(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) })?;
-    for (resource, value) in [(libc::RLIMIT_DATA, data_bytes_max), (libc::RLIMIT_CORE, 0), (libc::RLIMIT_NOFILE, 0)] {
+    system::signal_at_death_of_parent(libc::SIGKILL)?;
+    let data_limit = system::HAS_DATA_LIMIT.then_some((libc::RLIMIT_DATA, data_bytes_max));
+    for (resource, value) in data_limit.into_iter().chain([(libc::RLIMIT_CORE, 0), (libc::RLIMIT_NOFILE, 0)]) {
         let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
         // SAFETY: the call writes one value of the type that it is given.
         check(unsafe { libc::getrlimit(resource, &raw mut limit) })?;
@@ -97,7 +98,7 @@ impl WorkerProcess for ChildWorker {
 
     fn private_bytes(&self) -> Option<u64> {
         let id = self.0.lock().as_ref()?.id();
-        let status = std::fs::read_to_string(format!("/proc/{id}/status")).ok()?;
+        let status = system::read_proc(&format!("{id}/status"))?;
         size_in(&status, "RssAnon:").or_else(|| size_in(&status, "VmRSS:"))
     }
 }
