@@ -27,12 +27,12 @@ FLUX = (
 class Terminal:
     """A shell whose controlling terminal the test types into."""
 
-    def __init__(self, server, history, *arguments):
+    def __init__(self, server, history, *arguments, pager=""):
         self.keyboard, terminal = os.openpty()
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 40, 100, 0, 0))
         self.process = subprocess.Popen(
             ["setsid", "--ctty", "--wait", BINARY, "shell", "--server", server.grpc, *arguments],
-            env=clean_environment() | {"TERM": "xterm", "MERIDIAN_HISTORY": str(history)},
+            env=clean_environment() | {"TERM": "xterm", "MERIDIAN_HISTORY": str(history), "PAGER": pager},
             **dict.fromkeys(["stdin", "stdout", "stderr"], terminal),
         )
         os.close(terminal)
@@ -74,8 +74,8 @@ def server(dev_server):
 def start(server, tmp_path):
     opened = []
 
-    def open_shell(*arguments):
-        opened.append(Terminal(server, tmp_path / "history", *arguments))
+    def open_shell(*arguments, pager=""):
+        opened.append(Terminal(server, tmp_path / "history", *arguments, pager=pager))
         opened[-1].expect(r"> $")
         return opened[-1]
 
@@ -114,6 +114,38 @@ def test_every_pasted_statement_runs_and_no_half_of_one(start):
     shell.run("INSERT rows,host=a v=1\rINSERT rows,host=b v=2\rSELECT sum(v) FROM rows;", r" 3\n")
     shell.run("DELETE FROM rows\r\\d rows", "neither was run")
     shell.run("DELETE FROM rows\r\r\tWHERE host = 'a';\rSELECT sum(v) FROM rows;", r" 2\n")
+
+
+def test_a_change_says_its_rows_and_a_delete_of_all_asks_first(server, start):
+    shell = start("--db", "other")
+    urllib.request.urlopen(f"{server.url}/write?db=other", b"gone,host=a v=1 1", timeout=30).close()
+    shell.run("INSERT INTO gone (time, host, v) VALUES (now(), 'b', 2), (now(), 'c', 3);", "2 rows affected")
+    shell.run("DELETE FROM gone WHERE host = 'a';", "1 row affected")
+    for answer, outcome in [("", "Nothing was deleted"), ("no", "Nothing was deleted"), ("y", "2 rows affected")]:
+        shell.type("DELETE FROM gone;\r")
+        shell.expect(r"\[y/N\] $")
+        shell.run(answer, outcome)
+    assert meridian(server, "shell", "--db", "other", script=b"DELETE FROM gone") == (0, "", "0 rows affected\n")
+
+
+def test_only_a_table_that_does_not_fit_goes_to_the_pager(start):
+    shell = start("--db", "plant", pager="sed s/^/paged:/")
+    assert "paged:" not in shell.run("SELECT 1 AS one;", "Time")
+    shell.run("SELECT * FROM generate_series(1, 50);", r"paged:50\npaged:Time")
+    shell.run("SELECT repeat('a', 101) AS wide;", "paged:a{101}")
+    shell.run(r"\pager off")
+    assert "paged:" not in shell.run("SELECT * FROM generate_series(1, 50);", r"\n50\n")
+    start("--db", "plant", pager="no-such-pager").run("SELECT * FROM generate_series(1, 50);", r"\n50\n")
+
+
+def test_expanded_display_and_describe(server):
+    script = b"\\x on\nSELECT city, max(temperature) AS top FROM weather GROUP BY 1 ORDER BY 1;\nDESCRIBE weather;"
+    code, printed, said = meridian(server, "shell", "--db", "plant", script=script)
+    assert code == 0, said
+    assert re.sub(" +", " ", printed).splitlines() == [
+        *["-[ row 1 ]", "city oslo", "top 12.0", "-[ row 2 ]", "city turin", "top 13.0"],
+        *["column type", "city tag", "temperature float"],
+    ]
 
 
 def test_a_script_for_influx_inserts_in_its_precision(server):
@@ -207,6 +239,7 @@ def test_a_script_stops_at_its_first_error_with_that_code(server):
         (["query", "SELECT * FROM weather", "--db", "plant"], "--influxql"),
         (["schema", "Weather", "--db", "plant"], 'did you mean "weather"?'),
         (["query", "--db", "plant", "--sql", "SELECT temprature FROM weather"], 'did you mean "temperature"?'),
+        (["query", "--db", "plant", "--sql", "SELECT avg(city) FROM weather"], "function avg(text) does not exist"),
         (["query", "--db", "plant", "--influxql", "SELECT avg(temperature) FROM weather"], "did you mean mean()?"),
         (["query", "--db", "plant", "--promql", "raet(load[5m])"], "did you mean rate()?"),
         (["query", "--flux", 'from(bucket: "plant") |> rnage(start: 0)'], 'did you mean "range"?'),

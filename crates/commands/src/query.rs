@@ -26,7 +26,7 @@ use crate::terminal::output::{self, counted};
 
 pub(crate) use conditions::{All, matchers, written};
 pub(crate) use rows::Format;
-pub(crate) use text::{answer_as_csv, print_answer, tables};
+pub(crate) use text::{answer_as_csv, expanded_tables, print_answer, promql_table, tables};
 
 const USAGE: &str = "\
 meridian query [OPTIONS] --db <DB> <MEASUREMENT>

@@ -4,6 +4,7 @@ mod chart; // draws CSV as lines of Braille dots, pure
 mod completion; // the names and words that Tab offers
 mod editor; // the line editor and its history
 mod influx; // INSERT and PRECISION of the command `influx`, pure
+mod pager; // shows large tables
 mod session; // the settings, and the commands that change them
 mod statements; // finds where a statement ends, pure
 
@@ -16,7 +17,7 @@ use meridian_proto::v1;
 
 use self::editor::{LineEditor, TypedInput};
 use self::session::{ShellFormat, ShellSession};
-use self::statements::{InputSource, next_input};
+use self::statements::{InputSource, ShellInput, is_unbounded_delete, next_input};
 use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::output;
@@ -116,13 +117,30 @@ async fn converse(mut session: ShellSession<'_>, server: &Server) -> Result<(), 
             TypedInput::Discarded => continue,
             TypedInput::End => break,
         };
-        session.columns = editor.columns();
+        session.screen = editor.screen_size();
         let mut rest = &*text;
         while !session.has_quit
             && let Some((input, after)) = next_input(rest, session.language, InputSource::Terminal)
         {
             rest = after;
-            match until_interrupt(session.run(input)).await {
+            if let ShellInput::Statement(statement) | ShellInput::Unfinished(statement) = input
+                && !session.explains
+                && is_unbounded_delete(statement, session.language)
+            {
+                let ask = move || (editor.confirm("Without WHERE, this deletes all rows. Go on?"), editor);
+                let is_confirmed;
+                (is_confirmed, editor) = meridian_env::run(&*server.env.work, Class::Scan, ask).await;
+                if !is_confirmed {
+                    output::say("Nothing was deleted.");
+                    break;
+                }
+            }
+            let outcome = until_interrupt(session.run(input)).await;
+            // Ctrl-C belongs to the pager while that runs.
+            if let Some(text) = session.for_pager.take() {
+                meridian_env::run(&*server.env.work, Class::Scan, move || pager::show(&text)).await?;
+            }
+            match outcome {
                 Ok(()) => continue,
                 Err(CliError::Interrupted) => output::say("\nCancelled. Changes that it had made are not undone."),
                 Err(error @ (CliError::ReaderGone | CliError::Output(_))) => return Err(error),

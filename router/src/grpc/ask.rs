@@ -1,6 +1,6 @@
 //! `Data.Ask`: queries as text. Converts the request, and the parts of the answer.
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use meridian_flux::{Dialect, FluxQuery};
 use meridian_influxql::{Format, InfluxqlQuery};
 use meridian_promql::{PromqlQuery, PromqlTimes};
@@ -10,7 +10,7 @@ use meridian_types::{Code, CsvQuoting, Failure, Timestamp};
 use tonic::Status;
 
 use super::consistency::AdmittedCall;
-use crate::query::{TextQuery, TextReply};
+use crate::query::{SqlPart, TextQuery, TextReply};
 use crate::services::Services;
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
@@ -23,20 +23,29 @@ pub(super) async fn ask(
     let (queries, context) = (&call.router.queries, call.context.clone());
     let parts = match request.language() {
         v1::Language::Sql if request.start.is_none() && request.end.is_none() && request.step == 0 => {
-            queries.query_sql(context, sql_request(request)).await.map_err(|error| error.to_failure())?.into_data()
+            let answer = queries.query_sql(context, sql_request(request)).await.map_err(|error| error.to_failure())?;
+            answer.parts.map_err(|error| error.to_failure()).boxed()
         }
         _ => match queries.query_text(context, text_query(&call.router, request)?).await? {
-            TextReply::Whole(bytes) => stream::iter([Ok(bytes)]).boxed(),
-            TextReply::Parts(first, rest) => stream::iter(first).map(Ok).chain(rest).boxed(),
+            TextReply::Whole(bytes) => stream::iter([Ok(SqlPart::Data(bytes))]).boxed(),
+            TextReply::Parts(first, rest) => stream::iter(first).map(Ok).chain(rest).map_ok(SqlPart::Data).boxed(),
         },
     };
-    Ok(parts.map(Some).chain(stream::iter([None])).map(move |next| match next {
-        Some(Ok(part)) => Ok(v1::AskReply { part, ..Default::default() }),
-        Some(Err(failure)) => Err(call.status(&failure)),
-        None => {
-            let (staleness, session_token) = call.reply_fields();
-            Ok(v1::AskReply { end: true, staleness, session_token, ..Default::default() })
-        }
+    let mut rows_changed = None;
+    Ok(parts.map(Some).chain(stream::iter([None])).filter_map(move |next| {
+        std::future::ready(match next {
+            Some(Ok(SqlPart::Data(part))) => Some(Ok(v1::AskReply { part, ..Default::default() })),
+            Some(Ok(SqlPart::Description(_))) => None,
+            Some(Ok(SqlPart::End(completion))) => {
+                rows_changed = matches!(&*completion.command, "INSERT 0" | "DELETE").then_some(completion.rows);
+                None
+            }
+            Some(Err(failure)) => Some(Err(call.status(&failure))),
+            None => {
+                let (staleness, session_token) = call.reply_fields();
+                Some(Ok(v1::AskReply { end: true, staleness, session_token, rows_changed, ..Default::default() }))
+            }
+        })
     }))
 }
 

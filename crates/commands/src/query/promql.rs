@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::malformed;
 use super::rows::{Format, Layout, Printer};
 use crate::failure::CliError;
-use crate::terminal::output::{self, counted};
+use crate::terminal::output::counted;
 
 #[derive(Deserialize)]
 struct PromqlAnswer<'a> {
@@ -59,13 +59,16 @@ struct PromqlHistogram {
 /// Seconds since 1970, and a value.
 type Sample<'a> = (f64, &'a str);
 
-/// Prints the rows to stdout, and the annotations to stderr.
-pub(super) fn print(json: &[u8], format: Format, zone: &OutputZone) -> Result<(), CliError> {
+/// Hands the rows to `take`. Returns the lines for stderr: the annotations, and the number of rows.
+pub(super) fn write(
+    json: &[u8],
+    format: Format,
+    zone: &OutputZone,
+    take: impl FnMut(Vec<u8>) -> Result<(), CliError>,
+) -> Result<String, CliError> {
     let answer = parse(json)?;
-    let rows = write_rows(&answer.data, format, zone, output::print)?;
-    answer.warnings.iter().chain(&answer.infos).for_each(|annotation| output::say(annotation));
-    output::say(&counted(rows, "row"));
-    Ok(())
+    let rows = write_rows(&answer.data, format, zone, take)?;
+    Ok([answer.warnings, answer.infos, vec![counted(rows, "row")]].concat().join("\n"))
 }
 
 /// Converts an answer to CSV.

@@ -39,7 +39,7 @@ pub(crate) async fn print_answer(
     });
     let staleness = staleness.await?;
     match has_samples {
-        true => promql::print(&text, format, zone)?,
+        true => output::say(&promql::write(&text, format, zone, output::print)?),
         false => output::print(tables(&text, is_one_table))?,
     }
     say_staleness(staleness);
@@ -48,13 +48,29 @@ pub(crate) async fn print_answer(
 
 /// Runs a query in any language, and returns its whole answer as CSV.
 pub(crate) async fn answer_as_csv(server: &Server, request: v1::AskRequest) -> Result<Vec<u8>, CliError> {
-    let (has_samples, mut text) = (request.language() == v1::Language::Promql, Vec::new());
+    let has_samples = request.language() == v1::Language::Promql;
+    let text = whole_answer(server, request).await?;
+    if has_samples { promql::to_csv(&text) } else { Ok(text) }
+}
+
+/// Runs a query in PromQL, and returns its answer as a table, and the lines for stderr that follow it.
+pub(crate) async fn promql_table(server: &Server, request: v1::AskRequest) -> Result<(String, String), CliError> {
+    let mut table = Vec::new();
+    let notes = promql::write(&whole_answer(server, request).await?, Format::Table, &OutputZone::UTC, |part| {
+        table.extend(part);
+        Ok(())
+    })?;
+    Ok((String::from_utf8_lossy(&table).into_owned(), notes))
+}
+
+async fn whole_answer(server: &Server, request: v1::AskRequest) -> Result<Vec<u8>, CliError> {
+    let mut text = Vec::new();
     let collect = |part: &v1::AskReply| {
         text.extend_from_slice(&part.part);
         Ok(())
     };
     receive(server, request, collect).await?;
-    if has_samples { promql::to_csv(&text) } else { Ok(text) }
+    Ok(text)
 }
 
 /// Hands each part of an answer to `take`, and returns its staleness. Dropping this cancels the query on the nodes.
@@ -71,6 +87,9 @@ async fn receive(
         let cut = || Failure::new(Code::Unreachable, "the response was cut off");
         let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
         take(&part)?;
+        if let Some(rows) = part.rows_changed {
+            output::say(&format!("{} affected", output::counted(rows, "row")));
+        }
         if part.end {
             return Ok(part.staleness);
         }
@@ -78,7 +97,16 @@ async fn receive(
 }
 
 /// Turns CSV into tables, one for each header. An empty line stands between them.
-pub(crate) fn tables(text: &[u8], is_one: bool) -> Vec<u8> {
+pub(crate) fn tables(text: &[u8], is_one: bool) -> String {
+    tables_by(|headings, rows| table::render(headings, rows), text, is_one)
+}
+
+/// Like [`tables`], with a line for each value.
+pub(crate) fn expanded_tables(text: &[u8], is_one: bool) -> String {
+    tables_by(table::render_expanded, text, is_one)
+}
+
+fn tables_by(render: fn(&[table::Heading<'_>], Vec<Vec<String>>) -> String, text: &[u8], is_one: bool) -> String {
     let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
     let table = |block: &str| {
         let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(block.as_bytes());
@@ -89,13 +117,13 @@ pub(crate) fn tables(text: &[u8], is_one: bool) -> Vec<u8> {
         // Flux begins each line with an empty cell.
         let first = usize::from(!is_one && headings.first().is_some_and(String::is_empty));
         let headings: Vec<_> = headings[first..].iter().map(|name| table::text(name)).collect();
-        table::render(&headings, rows.into_iter().map(|row| row[first.min(row.len())..].to_vec()))
+        render(&headings, rows.into_iter().map(|row| row[first.min(row.len())..].to_vec()).collect())
     };
     if is_one && !text.is_empty() {
-        return table(&text).into_bytes();
+        return table(&text);
     }
     let blocks = text.split("\n\n").map(str::trim).filter(|block| !block.is_empty());
-    blocks.map(table).collect::<Vec<_>>().join("\n").into_bytes()
+    blocks.map(table).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -106,7 +134,7 @@ mod tests {
     fn people_see_tables() {
         let flux = "\r\n,result,table,_value,host\r\n,_result,0,1,a\r\n,_result,1,25,b\r\n\r\n\
                     ,result,table,x\r\n,y,0,\"a\nb\"\r\n\r\n";
-        let text = String::from_utf8(tables(flux.as_bytes(), false)).expect("text");
+        let text = tables(flux.as_bytes(), false);
         let expected = "result   table  _value  host\n_result  0      1       a\n_result  1      25      b\n\n\
                         result  table  x\ny       0      a\\nb\n";
         assert_eq!(text, expected);

@@ -18,6 +18,14 @@ const UNNAMED: [&str; 5] = ["", "result", "table", "_start", "_stop"];
 /// Points by the parts of their line's name.
 type Lines = BTreeMap<Vec<String>, Vec<(i64, f64)>>;
 
+/// The round numbers between which values are drawn.
+struct ValueAxis {
+    low: f64,
+    high: f64,
+    /// From the top down.
+    labels: [String; 3],
+}
+
 /// Draws the numbers of an answer in CSV. Returns `None` if it has no numbers over time.
 pub(super) fn render(csv: &[u8], columns: usize, is_colored: bool) -> Option<String> {
     let mut all = Lines::new();
@@ -27,7 +35,7 @@ pub(super) fn render(csv: &[u8], columns: usize, is_colored: bool) -> Option<Str
     let (start, end) = (points().map(|point| point.0).min()?, points().map(|point| point.0).max()?);
     let (low, high) =
         (points().map(|point| point.1).reduce(f64::min)?, points().map(|point| point.1).reduce(f64::max)?);
-    let labels = [high, high / 2.0 + low / 2.0, low].map(number);
+    let ValueAxis { low, high, labels } = ValueAxis::around(low, high);
     let margin = labels.iter().map(String::len).max().unwrap_or_default();
     let width = columns.clamp(40, 200).saturating_sub(margin + 3);
 
@@ -54,9 +62,8 @@ pub(super) fn render(csv: &[u8], columns: usize, is_colored: bool) -> Option<Str
         text += format!("{:>margin$} {axis}{}", label.unwrap_or_default(), String::from_iter(dots)).trim_end();
         text += "\n";
     }
-    let [first, last] = [start, end].map(|nanos| whole_seconds(Timestamp::default().saturating_add(nanos)).to_string());
     text += &format!("{:margin$} └{}\n", "", "─".repeat(width));
-    text += &format!("{:margin$}  {first} {last:>rest$}\n", "", rest = width.saturating_sub(first.len() + 1));
+    text += &format!("{:margin$}  {}\n", "", time_labels(start, end, width));
     for (color, (name, _)) in COLORS.into_iter().zip(&shown) {
         text += &format!("{:margin$}  {} {}\n", "", paint("━".to_owned(), color), visible(&short_name(name, &all)));
     }
@@ -64,6 +71,29 @@ pub(super) fn render(csv: &[u8], columns: usize, is_colored: bool) -> Option<Str
         text += &format!("Showing {} of {} series.\n", shown.len(), all.len());
     }
     Some(text)
+}
+
+impl ValueAxis {
+    /// Widens a range to multiples of the power of ten that fits it two to twenty times.
+    fn around(low: f64, high: f64) -> Self {
+        let exponent = (high / 2.0 - low / 2.0).log10().floor();
+        if !(-9.0..12.0).contains(&exponent) {
+            return Self { low, high, labels: [high, high / 2.0 + low / 2.0, low].map(number) };
+        }
+        let unit = 10_f64.powf(exponent);
+        let (low, high) = ((low / unit).floor() * unit, (high / unit).ceil() * unit);
+        // Adding zero turns -0 into 0.
+        let label = |value: f64| trimmed(&format!("{:.*}", (1.0 - exponent).max(1.0) as usize, value + 0.0));
+        Self { low, high, labels: [high, high.midpoint(low), low].map(label) }
+    }
+}
+
+/// Returns the first and the last time at both ends of a line, and the one between them if there is room.
+fn time_labels(start: i64, end: i64, width: usize) -> String {
+    let label = |nanos| whole_seconds(Timestamp::default().saturating_add(nanos)).to_string();
+    let [first, middle, last] = [start, start.midpoint(end), end].map(label);
+    let room = width.saturating_sub(first.len() + last.len()).max(1);
+    format!("{first}{:^room$}{last}", if room >= middle.len() + 4 { &*middle } else { "" })
 }
 
 /// Makes a line of each column of numbers, for each combination of the texts in a row.
@@ -132,7 +162,12 @@ fn number(value: f64) -> String {
         return format!("{value:.3e}");
     }
     let decimals = if value.abs() < 1.0 { 5 } else { 2 };
-    format!("{value:.decimals$}").trim_end_matches('0').trim_end_matches('.').to_owned()
+    trimmed(&format!("{value:.decimals$}"))
+}
+
+/// Removes the zeros at the end of a number with decimals.
+fn trimmed(number: &str) -> String {
+    number.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 #[cfg(test)]
@@ -148,6 +183,15 @@ mod tests {
         assert!(lines[12].starts_with(" 0 ┤⣀") || lines[12].starts_with(" 0 ┤⡠"), "{chart}");
         assert!(lines[14].contains("1970-01-01T00:00:00Z") && lines[14].ends_with("00:01:00Z"), "{chart}");
         assert_eq!(lines[15..], ["    ━ city=\\u{1b}b", "    ━ city=a"]);
+    }
+
+    #[test]
+    fn labels_are_round() {
+        let labels = |low, high| ValueAxis::around(low, high).labels;
+        assert_eq!(labels(0.1234, 0.56213), ["0.6", "0.35", "0.1"]);
+        assert_eq!(labels(-23.3, -0.2), ["0", "-15", "-30"]);
+        assert_eq!(labels(1_013.251_2, 1_013.258_7), ["1013.259", "1013.255", "1013.251"]);
+        assert!(time_labels(0, 60_000_000_000, 80).contains("  1970-01-01T00:00:30Z  "));
     }
 
     #[test]

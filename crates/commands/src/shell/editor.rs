@@ -14,6 +14,7 @@ use rustyline::{Behavior, CompletionType, Config, Context, Editor, Helper};
 
 use super::ShellLanguage;
 use super::completion::KnownNames;
+use super::pager::ScreenSize;
 use super::statements::is_complete;
 use crate::failure::CliError;
 use crate::terminal::output;
@@ -79,9 +80,16 @@ impl LineEditor {
         }
     }
 
-    /// Returns the width of the terminal.
-    pub(super) fn columns(&mut self) -> usize {
-        self.editor.dimensions().map_or(80, |(columns, _)| columns.into())
+    /// Asks a question whose answer is no unless it is `y` or `yes`. The history gets none of it.
+    pub(super) fn confirm(&mut self, question: &str) -> bool {
+        self.editor.set_helper(None);
+        let answer = self.editor.readline(&format!("{question} [y/N] ")).unwrap_or_default();
+        ["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase())
+    }
+
+    pub(super) fn screen_size(&mut self) -> ScreenSize {
+        let size = |(columns, rows): (u16, u16)| ScreenSize { columns: columns.into(), rows: rows.into() };
+        self.editor.dimensions().map_or(ScreenSize::USUAL, size)
     }
 
     /// Saves each entry at once, so that a shell that is killed loses none. One that may have a secret is not kept.

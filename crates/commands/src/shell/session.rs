@@ -13,24 +13,27 @@ use meridian_types::{Code, Failure, did_you_mean};
 
 use super::completion::{KnownNames, list_names};
 use super::influx::{TimeForm, parse_insert};
+use super::pager::ScreenSize;
 use super::statements::ShellInput;
 use super::{ShellLanguage, chart};
 use crate::failure::CliError;
-use crate::query::{Format, answer_as_csv, print_answer, tables};
+use crate::query::{Format, answer_as_csv, expanded_tables, print_answer, promql_table, tables};
 use crate::server::Server;
 use crate::terminal::{output, table};
 use crate::{db, positive_duration, write};
 
 /// Each command with its arguments, and its description.
-pub(super) const COMMANDS: [(&str, &str); 13] = [
+pub(super) const COMMANDS: [(&str, &str); 15] = [
     ("\\c DATABASE", "Switch to a database; also USE DATABASE"),
     ("\\l", "List databases"),
-    ("\\d [MEASUREMENT]", "List measurements, or the tags and fields of one"),
+    ("\\d [MEASUREMENT]", "List measurements, or the tags and fields of one; also DESCRIBE MEASUREMENT"),
     ("\\sql", "Switch to SQL"),
     ("\\influxql", "Switch to InfluxQL"),
     ("\\flux", "Switch to Flux"),
     ("\\promql", "Switch to PromQL"),
     ("\\format FORMAT", "Print results as table, csv, json or chart"),
+    ("\\x [on|off]", "Print tables with a line for each value"),
+    ("\\pager [on|off]", "Show tables that do not fit the terminal in a pager"),
     ("\\range DURATION [STEP]", "Evaluate PromQL over the last DURATION; \\range off returns to instant queries"),
     ("\\explain [on|off]", "Show query plans instead of results"),
     ("\\timing [on|off]", "Show how long each statement takes"),
@@ -64,19 +67,23 @@ pub(super) struct ShellSession<'a> {
     range: Option<(i64, i64)>,
     /// Set by `PRECISION`.
     time_form: Option<TimeForm>,
-    explains: bool,
+    pub(super) explains: bool,
     shows_timing: bool,
-    /// Width of the terminal.
-    pub(super) columns: usize,
+    is_expanded: bool,
+    uses_pager: bool,
+    /// False if the input is a script, or the output is redirected.
+    has_terminal: bool,
+    pub(super) screen: ScreenSize,
+    /// The last table, if it is too large for the terminal. The caller shows it.
+    pub(super) for_pager: Option<String>,
     pub(super) names: Arc<KnownNames>,
     names_expire: Instant,
     pub(super) has_quit: bool,
 }
 
 impl<'a> ShellSession<'a> {
-    pub(super) fn new(server: &'a Server, language: ShellLanguage, format: ShellFormat, shows_timing: bool) -> Self {
+    pub(super) fn new(server: &'a Server, language: ShellLanguage, format: ShellFormat, is_interactive: bool) -> Self {
         let (database, range, time_form, explains, names, has_quit) = <_>::default();
-        let (columns, names_expire) = (80, server.env.clock.now());
         Self {
             server,
             database,
@@ -85,10 +92,14 @@ impl<'a> ShellSession<'a> {
             range,
             time_form,
             explains,
-            shows_timing,
-            columns,
+            shows_timing: is_interactive,
+            is_expanded: false,
+            uses_pager: true,
+            has_terminal: is_interactive && io::stdout().is_terminal(),
+            screen: ScreenSize::USUAL,
+            for_pager: None,
             names,
-            names_expire,
+            names_expire: server.env.clock.now(),
             has_quit,
         }
     }
@@ -146,7 +157,11 @@ impl<'a> ShellSession<'a> {
             other => other,
         })?;
         if self.shows_timing {
-            output::say(&format!("Time: {:.1} ms", (self.server.env.clock.now() - began).as_secs_f64() * 1e3));
+            let line = format!("Time: {:.1} ms\n", (self.server.env.clock.now() - began).as_secs_f64() * 1e3);
+            match &mut self.for_pager {
+                Some(table) => *table += &line,
+                None => output::say(&line),
+            }
         }
         Ok(())
     }
@@ -161,7 +176,7 @@ impl<'a> ShellSession<'a> {
         }
     }
 
-    async fn query(&self, text: &str) -> Result<(), CliError> {
+    async fn query(&mut self, text: &str) -> Result<(), CliError> {
         let is_chart = self.format == ShellFormat::Chart && !self.explains;
         let range = self.range.or(is_chart.then_some((CHART_RANGE_NANOS, step_of(CHART_RANGE_NANOS))));
         let (range, now) = (range.filter(|_| self.language == ShellLanguage::Promql), self.server.env.clock.wall());
@@ -184,9 +199,14 @@ impl<'a> ShellSession<'a> {
         };
         let has_epochs = self.language == ShellLanguage::Influxql && !self.explains;
         match (format, self.time_form.filter(|_| has_epochs)) {
-            (Format::Table, form) if has_epochs => {
+            (Format::Table, _) if self.language == ShellLanguage::Promql && !self.explains && !self.is_expanded => {
+                let (table, notes) = promql_table(self.server, request).await?;
+                self.print_table(table).map(|()| output::say(&notes))
+            }
+            (Format::Table, form) if !self.explains => {
                 let csv = answer_as_csv(self.server, request).await?;
-                output::print(tables(&form.unwrap_or(TimeForm::Rfc3339).apply(&csv), false))
+                let csv = if has_epochs { form.unwrap_or(TimeForm::Rfc3339).apply(&csv) } else { csv };
+                self.print_table(self.tables(&csv))
             }
             (Format::Csv, Some(form)) => output::print(form.apply(&answer_as_csv(self.server, request).await?)),
             (Format::Json, Some(TimeForm::Epoch(..))) => {
@@ -196,13 +216,26 @@ impl<'a> ShellSession<'a> {
         }
     }
 
-    fn print_chart(&self, csv: &[u8]) -> Result<(), CliError> {
+    fn tables(&self, csv: &[u8]) -> String {
+        let is_one = matches!(self.language, ShellLanguage::Sql | ShellLanguage::Promql);
+        if self.is_expanded { expanded_tables(csv, is_one) } else { tables(csv, is_one) }
+    }
+
+    fn print_table(&mut self, table: String) -> Result<(), CliError> {
+        if self.has_terminal && self.uses_pager && !self.screen.has_room_for(&table) {
+            self.for_pager = Some(table);
+            return Ok(());
+        }
+        output::print(table)
+    }
+
+    fn print_chart(&mut self, csv: &[u8]) -> Result<(), CliError> {
         let is_colored = io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
-        let is_one_table = matches!(self.language, ShellLanguage::Sql | ShellLanguage::Promql);
-        output::print(chart::render(csv, self.columns, is_colored).map(String::into_bytes).unwrap_or_else(|| {
-            output::say("The result has no numbers over time, so it is shown as a table.");
-            tables(csv, is_one_table)
-        }))
+        if let Some(chart) = chart::render(csv, self.screen.columns, is_colored) {
+            return output::print(chart);
+        }
+        output::say("The result has no numbers over time, so it is shown as a table.");
+        self.print_table(self.tables(csv))
     }
 
     fn request(&self, language: ShellLanguage, text: &str) -> v1::AskRequest {
@@ -223,11 +256,13 @@ impl<'a> ShellSession<'a> {
             }
             ("c" | "connect" | "use", name) if !name.is_empty() => self.switch_to(name).await?,
             ("l", "") => output::print(table::rows(self.databases().await?.into_iter().map(|name| vec![name])))?,
-            ("d" | "dt", name) => self.describe(name).await?,
+            ("d" | "dt" | "describe", name) => self.describe(name).await?,
             ("format", format) => self.format = choice(format, "format")?,
             ("range", range) => self.range = parse_range(range)?,
             ("precision", word) => self.time_form = Some(TimeForm::parse(word)?),
             ("explain", state) => self.explains = switch(state, self.explains, "Explain")?,
+            ("x", state) => self.is_expanded = switch(state, self.is_expanded, "Expanded display")?,
+            ("pager", state) => self.uses_pager = switch(state, self.uses_pager, "The pager")?,
             ("timing", state) => self.shows_timing = switch(state, self.shows_timing, "Timing")?,
             ("sql" | "influxql" | "flux" | "promql", "") => self.language = choice(&name, "language")?,
             _ => return Err(unknown_command(&name)),
@@ -275,7 +310,8 @@ impl<'a> ShellSession<'a> {
         let from = format!("FROM \"{}\"", measurement.replace('\\', "\\\\").replace('"', "\\\""));
         let list = async |text: &str| list_names(self.server, self.request(ShellLanguage::Influxql, text)).await;
         if measurement.is_empty() {
-            return output::print(table::render(&[table::text("measurement")], list("SHOW MEASUREMENTS").await?));
+            let measurements = list("SHOW MEASUREMENTS").await?;
+            return self.print_table(table::render(&[table::text("measurement")], measurements));
         }
         let mut columns = list(&format!("SHOW TAG KEYS {from}")).await?;
         columns.iter_mut().for_each(|tag| tag.push("tag".to_owned()));
@@ -287,7 +323,7 @@ impl<'a> ShellSession<'a> {
                 Failure::new(Code::NoMeasurement, format!("measurement {measurement:?} does not exist{hint}"));
             return Err(CliError::with_help(failure, "\\d lists the measurements"));
         }
-        output::print(table::render(&["column", "type"].map(table::text), columns))
+        self.print_table(table::render(&["column", "type"].map(table::text), columns))
     }
 }
 

@@ -72,6 +72,22 @@ pub(super) fn is_complete(mut text: &str, language: ShellLanguage) -> bool {
     true
 }
 
+/// True for a statement that deletes rows, and has no `WHERE`.
+pub(super) fn is_unbounded_delete(statement: &str, language: ShellLanguage) -> bool {
+    let (mut rest, mut tokens) = (statement, Vec::<&str>::new());
+    while let Some(first) = rest.chars().next() {
+        let comment = comment_length(rest, language);
+        let length = comment.or_else(|| token_length(rest, tokens.last().unwrap_or(&""), language));
+        let (token, after) = rest.split_at(length.unwrap_or(rest.len()));
+        tokens.extend((comment.is_none() && !first.is_whitespace()).then_some(token));
+        rest = after;
+    }
+    let is_at = |place: usize, word: &str| tokens.get(place).is_some_and(|token| token.eq_ignore_ascii_case(word));
+    matches!(language, Sql | Influxql)
+        && (is_at(0, "delete") || is_at(0, "drop") && is_at(1, "series"))
+        && !(0..tokens.len()).any(|place| is_at(place, "where"))
+}
+
 /// Returns the length of the command with which the text begins, if there is one. It ends with its line, or at a
 /// semicolon outside of quotes.
 fn command_length(text: &str, language: ShellLanguage) -> Option<usize> {
@@ -88,6 +104,7 @@ fn command_length(text: &str, language: ShellLanguage) -> Option<usize> {
     let is_command = match second {
         _ if first.starts_with('\\') => true,
         None => BARE_COMMANDS.contains(&&*first),
+        Some(_) if first == "describe" => matches!(language, Sql | Influxql),
         Some(name) if first == "use" => name.starts_with(|c: char| c.is_alphanumeric() || "_\"'".contains(c)),
         Some(_) => first == "precision" && language == Influxql,
     };
@@ -250,11 +267,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_a_real_where_bounds_a_delete() {
+        for language in [Sql, Influxql] {
+            for text in ["DELETE FROM m", "delete\nfrom \"where\"", "DELETE FROM m -- WHERE a", "DROP SERIES FROM m"] {
+                assert!(is_unbounded_delete(text, language), "{text}");
+            }
+            for text in ["DELETE FROM m/**/where a = 'b'", "SELECT 'delete'", "deleted", "DROP TABLE m", ""] {
+                assert!(!is_unbounded_delete(text, language), "{text}");
+            }
+        }
+        assert!(is_unbounded_delete("DELETE FROM /where/", Influxql) && !is_unbounded_delete("delete", Promql));
+    }
+
     proptest! {
         #[test]
         fn any_text_is_split(text in "([;'\"`/*\\\\\n()é~#$-]|use|select|insert|e| ){0,40}") {
             for language in [Sql, Influxql, Flux, Promql] {
                 prop_assert!(split(&text, language).iter().all(|one| !one.is_empty()));
+                prop_assert!(!is_unbounded_delete(&text, language));
             }
         }
     }

@@ -53,6 +53,15 @@ pub fn render(headings: &[Heading<'_>], rows: impl IntoIterator<Item = Vec<Strin
     table.trim_fmt() + "\n"
 }
 
+/// Renders each row as a block, with a line for each column.
+pub(crate) fn render_expanded(headings: &[Heading<'_>], all: Vec<Vec<String>>) -> String {
+    let block = |(number, row): (usize, Vec<String>)| {
+        let lines = headings.iter().zip(row).map(|(heading, cell)| vec![heading.name.to_owned(), cell]);
+        format!("-[ row {number} ]\n{}", rows(lines))
+    };
+    if all.is_empty() { "(no rows)\n".to_owned() } else { (1..).zip(all).map(block).collect() }
+}
+
 /// Escapes control characters.
 pub(crate) fn visible(text: &str) -> String {
     text.chars()
