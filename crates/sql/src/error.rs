@@ -16,11 +16,15 @@ const LISTED_MAX: usize = 30;
 const CORRELATION_REMEDY: &str = "a subquery is not supported in this place: move it into WITH, or into the columns";
 
 /// Patterns in the messages of DataFusion and Arrow, and what users read in their place.
-const INTERNALS: [(&str, &str); 23] = [
+const INTERNALS: [(&str, &str); 24] = [
     (r"(?s)\n.*|\s*(This issue was|You might need|Candidate functions|Please file|please file).*", ""),
     (r"(Error during planning|Execution error|Internal error|Arrow error|Invalid argument error|Compute error): ", ""),
     (r"Unsupported (ast node in sqltorel:|ast node|SQL type|SQL unary operator|SQL binary operator) (\w+).*", "$2"),
     (r"(?s)Failed to coerce arguments to satisfy a call to '(\w+)'.*", "function $1 does not take these types"),
+    (
+        r"(?s)Function '\w+' failed to match any signature.*argument types '(.*)'.*",
+        "function $1 does not exist: a value of that type needs a cast, as in value::float",
+    ),
     (r"There is only support Literal types for field at idx.*", "the offset and the default must be constants"),
     (r"Unsupported binary operator: \w+.*", "this operator"),
     (r"While expanding wildcard, ", ""),
@@ -167,7 +171,7 @@ pub(crate) fn hint<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Stri
         }
         None => {
             let more = if known.len() > LISTED_MAX { ", and more" } else { "" };
-            format!(": there are {}{more}", known[..known.len().min(LISTED_MAX)].join(", "))
+            format!(": those that exist are {}{more}", known[..known.len().min(LISTED_MAX)].join(", "))
         }
     }
 }
