@@ -1,5 +1,5 @@
-//! Tests of pages: generated ones are current, design pages explain each decision in full, links lead to files, and
-//! each page of the manual is in an index.
+//! Tests of pages: generated ones are current, design pages explain each decision in full, links lead to files and
+//! headings, and each page of the manual is in an index.
 
 use std::fmt::Write as _;
 
@@ -148,7 +148,7 @@ const PARTS: [&str; 5] = ["Problem", "What we do", "Why it is right", "Rejected"
 /// Returns the link target that GitHub makes of a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.to_lowercase().replace(' ', "-");
-    kept.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
+    kept.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
 }
 
 /// Returns the violations of a design page's shape: a list of all decisions, then one section for each with all parts.
@@ -197,6 +197,36 @@ fn links_lead_somewhere() {
         }
     }
     assert_none("links to files that are not there", &found);
+}
+
+/// Returns the links of a page that name a heading, as file and anchor. The file is empty for the page itself.
+fn links_to_headings(text: &str) -> Vec<(&str, &str)> {
+    let targets = text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target);
+    let links = targets.filter(|target| !target.contains("://")).filter_map(|target| target.split_once('#'));
+    links.filter(|(file, _)| file.is_empty() || file.ends_with(".md")).collect()
+}
+
+/// True if one of a page's headings has this link target.
+fn has_heading(text: &str, target: &str) -> bool {
+    let headings = text.lines().filter(|line| line.starts_with('#'));
+    headings.map(|line| anchor(line.trim_start_matches('#').trim())).any(|found| found == target)
+}
+
+#[test]
+fn links_lead_to_headings_that_exist() {
+    assert_eq!(links_to_headings("[a](b.md#c) [d](https://e#f) [g](#h) [i](j.md)"), [("b.md", "c"), ("", "h")]);
+    assert_eq!(["a-b_c", "d"].map(|target| has_heading("## A `b_c`\n\nd\n", target)), [true, false]);
+    let mut found = Vec::new();
+    for page in tree::files().into_iter().filter(|file| file.path.ends_with(".md")) {
+        let (folder, name) = page.path.rsplit_once('/').unwrap_or(("", &page.path));
+        for (file, target) in links_to_headings(&page.text) {
+            let path = tree::root().join(folder).join(if file.is_empty() { name } else { file });
+            if !std::fs::read_to_string(path).is_ok_and(|text| has_heading(&text, target)) {
+                found.push(format!("{}: {file}#{target}", page.path));
+            }
+        }
+    }
+    assert_none("links to headings that are not there", &found);
 }
 
 /// Returns the pages of the manual.
