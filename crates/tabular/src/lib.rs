@@ -37,5 +37,6 @@ pub use source::ReadAt;
 pub use text::TextReader;
 pub use text_writer::{BYTE_ORDER_MARK, CsvWriter, LineProtocolWriter, OutputZone, escape_formulas, unescape_formulas};
 pub use time::is_time_text;
+pub use time::zone::zones_that_repeat;
 pub use workbook::SheetText;
 pub use zip_reader::{ZipMember, ZipReader, check_unpacked_size};

@@ -16,6 +16,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 pub(crate) mod units;
+mod wide;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,6 +29,7 @@ use self::json::JsonSource;
 use self::margins::TableMargins;
 use self::record::{Record, RecordSource, SourceEvent, TableHeader};
 use self::table::TablePlan;
+use self::wide::{WideLayout, WideSource};
 use crate::mapping::check_flags;
 use crate::{ColumnMapping, FileFormat, ImportOptions, RowReader, RowVerdict, SheetText, TableReadError, TableRow};
 
@@ -157,8 +159,10 @@ impl TextReader {
                 SourceEvent::Row => {
                     let table = &mut self.tables[self.current];
                     if table.observe(&self.record, &mut self.fields)? {
-                        self.margins.observe_row(self.record.line);
+                        self.margins.observe_row(self.record.line)?;
                     } else if table.has_margins {
+                        let has_numbers = self.fields.fields.iter().any(|field| field.census.numbers > 0);
+                        self.margins.observe_names(&self.record, table.time_column(), has_numbers);
                         self.margins.observe_other(&self.record, Some(table.time_column()));
                     }
                 }
@@ -259,7 +263,13 @@ impl RowReader for TextReader {
 }
 
 fn open_csv(mut input: TextInput, options: &ImportOptions) -> Result<Box<dyn RecordSource>, TableReadError> {
-    Ok(Box::new(CsvSource::new(CsvDialect::sniff(&mut input, options)?, input)))
+    let mut dialect = CsvDialect::sniff(&mut input, options)?;
+    let layout = WideLayout::find(&dialect.columns, options, &mut dialect.notes);
+    let source = Box::new(CsvSource::new(dialect, input));
+    Ok(match layout {
+        Some(layout) => Box::new(WideSource::new(source, layout)),
+        None => source,
+    })
 }
 
 impl fmt::Debug for TextReader {

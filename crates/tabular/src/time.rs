@@ -17,8 +17,8 @@ pub(crate) use self::clock_changes::{ClockChanges, ParsedTime};
 use self::date_order::{DATE_ORDERS, DateCensus, ShortYears};
 pub(crate) use self::epoch::compact_date;
 use self::epoch::{EpochCensus, EpochNumber, NumberReading};
-pub(crate) use self::spelling::is_clock;
 use self::spelling::{SpelledDate, SpelledTime, SpelledZone};
+pub(crate) use self::spelling::{has_clock_mark, is_clock};
 use crate::reader::excerpt;
 use crate::{DateOrder, FlagChoice, TableReadError, TimeOptions};
 
@@ -117,6 +117,13 @@ pub fn is_time_text(text: &str) -> bool {
 pub(crate) fn has_zone(text: &str) -> bool {
     let is_zoned = |text: &str| SpelledTime::parse(text).map(|spelled| !matches!(spelled.zone, SpelledZone::Local));
     is_zoned(text).or_else(|| is_zoned(&format!("2000/01/01 {text}")).filter(|_| !text.contains('-'))) == Some(true)
+}
+
+/// True if two texts have the same date and time of day, whatever their zones.
+pub(crate) fn show_same_clock(one: &str, other: &str) -> bool {
+    let (Some(one), Some(other)) = (SpelledTime::parse(one), SpelledTime::parse(other)) else { return false };
+    let mut readings = DATE_ORDERS.iter().filter_map(|order| one.civil(*order));
+    readings.any(|civil| DATE_ORDERS.iter().any(|order| other.civil(*order) == Some(civil)))
 }
 
 /// True if `text` fits a pattern of `strptime`.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::time::parts::{first_month_of, without_midnight};
 use crate::time::zone::names_zone;
-use crate::time::{compact_date, fits_format, is_clock, looks_like_time};
+use crate::time::{compact_date, fits_format, has_clock_mark, is_clock, looks_like_time};
 use crate::value::is_missing;
 
 /// Rows at the start of a table by which its time is found.
@@ -39,11 +39,11 @@ impl<'a> FromIterator<&'a str> for ColumnSample {
 }
 
 impl ColumnSample {
-    pub(super) fn rows(&self) -> usize {
+    pub(crate) fn rows(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn cell(&self, row: usize) -> &str {
+    pub(crate) fn cell(&self, row: usize) -> &str {
         self.0.get(row).map_or("", String::as_str)
     }
 
@@ -65,7 +65,7 @@ impl ColumnSample {
             let range = range.filter(|_| !self.values().any(has_fraction));
             range.map_or(CellContent::Numbers, |(least, greatest)| CellContent::Whole(least, greatest))
         } else if self.mostly(looks_like_time) {
-            let has_clock = |cell: &str| looks_like_time(cell) && without_midnight(cell).contains(':');
+            let has_clock = |cell: &str| looks_like_time(cell) && has_clock_mark(without_midnight(cell));
             if self.values().any(has_clock) { CellContent::Timestamps } else { CellContent::Dates }
         } else if self.mostly(|cell| is_clock(cell.split(['-', '–']).next().unwrap_or(cell))) {
             CellContent::Clocks
@@ -89,7 +89,7 @@ impl ColumnSample {
     }
 
     /// True for numbers such as `20260304` or `2026030410`.
-    pub(super) fn has_compact_dates(&self) -> bool {
+    pub(crate) fn has_compact_dates(&self) -> bool {
         self.mostly(|cell| compact_date(cell).is_some())
             && self.values().all(|cell| whole(cell).is_none() || compact_date(cell).is_some())
     }

@@ -4,9 +4,9 @@ use super::sample::CellContent;
 use super::split_time::{TimeColumns, TimeSearch};
 use super::{ColumnMapping, ColumnRole, SourceColumn, find_columns, labels, list, rejoin, unknown_column};
 use crate::reader::excerpt;
-use crate::time::fits_format;
 use crate::time::parts::{self, TimePart};
-use crate::time::zone::{find_zone, offset_in_label};
+use crate::time::zone::{find_zone, zone_in_label, zones_to_choose};
+use crate::time::{fits_format, has_zone, show_same_clock};
 use crate::{DateOrder, FlagChoice, TableReadError, TimeOptions};
 
 /// Names of a time or a time of day, the most likely first.
@@ -24,7 +24,7 @@ pub(crate) struct TimeLayout {
     parts: Vec<TimePart>,
     /// A column that names the zone of each row. It is a field as well.
     pub(crate) zone_column: Option<usize>,
-    /// The offset that the header names.
+    /// The zone or the offset that the header names.
     pub(crate) offset: Option<String>,
     /// The order that the header names, as in `Date (MM/DD/YYYY)`.
     pub(crate) date_order: Option<DateOrder>,
@@ -69,7 +69,8 @@ pub(super) fn find(
     } else {
         let found = search.infer(options)?;
         let half = search.half_of_day(found[found.len() - 1].0).filter(|_| options.format.is_none());
-        found.into_iter().chain(half).collect()
+        let found = found.into_iter().chain(half).collect();
+        search.prefer_instants(found, options, &mut mapping.notes)
     };
     if let Some((at, _)) = columns.iter().find(|(at, _)| find_columns(&labels, labels[*at]).len() > 1) {
         return Err(repeated(labels[*at]));
@@ -81,7 +82,7 @@ pub(super) fn find(
     mapping.time_choices = others.take(CHOICES_MAX).map(|other| search.choice(&other)).collect();
     mapping.time_layout.date_order = order_in_label(labels[columns[0].0]);
     if options.zone.is_none() {
-        search.find_zone(&columns, options, mapping);
+        search.find_zone(&columns, options, mapping)?;
     }
     if options.columns.is_empty() && columns.len() > 1 && !is_time_name(labels[columns[columns.len() - 1].0]) {
         let joined = list(&Vec::from_iter(columns.iter().map(|column| labels[column.0])));
@@ -123,6 +124,41 @@ impl TimeSearch<'_> {
             _ => self.by_content().unwrap_or(by_name),
         };
         if found.is_empty() { Err(self.not_found(&dated)) } else { self.with_clock(found) }
+    }
+
+    /// Replaces local times by a column that has the same times with their offsets. Mentions one that has other times.
+    fn prefer_instants(&self, local: TimeColumns, options: &TimeOptions, notes: &mut Vec<String>) -> TimeColumns {
+        let is_zoned = |at: &usize| self.sources[*at].sample.mostly(has_zone);
+        let has_flags = options.zone.is_some() || options.format.is_some() || options.unit_nanos.is_some();
+        if has_flags || local.iter().any(|(at, _)| is_zoned(at)) {
+            return local;
+        }
+        let mut readings = self.complete_times();
+        readings.retain(|columns| columns[0].0 == local[0].0);
+        readings.push(local.clone());
+        let agrees = |at: &usize| readings.iter().any(|columns| self.show_same_clocks(columns, *at));
+        let mut zoned = self.free.iter().copied().filter(|at| self.sources[*at].looks_like_time && is_zoned(at));
+        if let Some(at) = zoned.clone().find(agrees) {
+            let label = excerpt(&self.sources[at].label);
+            notes.push(format!("the time is column {label}, because it has offsets; --time-column changes that"));
+            return vec![(at, TimePart::Text)];
+        }
+        notes.extend(zoned.find(|at| self.sources[*at].sample.varies()).map(|at| {
+            let label = excerpt(&self.sources[at].label);
+            format!("column {label} has other times, with offsets, and is a field; --time-column changes that")
+        }));
+        local
+    }
+
+    /// True if a column has the dates and times of day that others spell. A row of units may stand among them.
+    fn show_same_clocks(&self, columns: &TimeColumns, other: usize) -> bool {
+        let parts = Vec::from_iter(columns.iter().map(|column| column.1));
+        let (sample, mut text) = (&self.sources[other].sample, String::new());
+        let same = (0..sample.rows()).filter(|row| {
+            parts::join(&parts, columns.iter().map(|(at, _)| self.sources[*at].sample.cell(*row)), &mut text);
+            show_same_clock(&text, sample.cell(*row))
+        });
+        10 * same.count() >= 9 * self.sources[columns[0].0].sample.values().count().max(1)
     }
 
     /// Gives the columns their parts. A pattern or a unit describes the cells as they are.
@@ -238,7 +274,7 @@ impl TimeSearch<'_> {
     fn not_found(&self, dated: &[usize]) -> TableReadError {
         if dated.is_empty() {
             let message = format!("found no time column among {}", list(&labels(self.sources)));
-            return TableReadError::refused(message, "name it with --time-column");
+            return TableReadError::refused(message, "name it with --time-column; if no column has the time, add one");
         }
         let labels = Vec::from_iter(dated.iter().map(|at| &*self.sources[*at].label));
         let choices = self.complete_times().into_iter().take(CHOICES_MAX).map(|columns| self.choice(&columns));
@@ -254,22 +290,27 @@ impl TimeSearch<'_> {
     }
 
     /// Finds the zone of local times in their labels, or in a column of its own.
-    fn find_zone(&self, columns: &TimeColumns, options: &TimeOptions, mapping: &mut ColumnMapping) {
+    fn find_zone(
+        &self,
+        columns: &TimeColumns,
+        options: &TimeOptions,
+        mapping: &mut ColumnMapping,
+    ) -> Result<(), TableReadError> {
         let (first, last) = (columns[0].0, columns[columns.len() - 1].0);
         let has_clock = columns.len() > 1 && columns[columns.len() - 1].1 != TimePart::Day
             || self.sources[first].sample.mostly(|cell| cell.contains(':'));
         let is_range = matches!(columns[columns.len() - 1].1, TimePart::ClockRange | TimePart::DatedRange);
         let has_own_zone = !is_range && self.sources[last].sample.mostly(crate::time::has_zone);
         if has_own_zone || matches!(self.contents[first], CellContent::Whole(100_000_000.., _) | CellContent::Numbers) {
-            return;
+            return Ok(());
         }
         let own_labels = || columns.iter().map(|(at, _)| &*self.sources[*at].label);
-        if let Some((label, offset)) = own_labels().find_map(|label| Some((label, offset_in_label(label)?))) {
+        if let Some((label, offset)) = own_labels().find_map(|label| Some((label, zone_in_label(label)?))) {
             mapping
                 .notes
                 .push(format!("times are read at {offset}, as in {}; --time-zone changes that", excerpt(label)));
-            mapping.time_layout.offset = Some(offset.to_owned());
-            return;
+            mapping.time_layout.offset = Some(offset);
+            return Ok(());
         }
         let is_zone_word = |word: String| ["tz", "zone", "timezone", "zeitzone", "offset"].contains(&&*word);
         let is_zone = |at: &usize| {
@@ -282,7 +323,16 @@ impl TimeSearch<'_> {
             let label = excerpt(&self.sources[at].label);
             mapping.notes.push(format!("times are read in the zones of column {label}; --time-zone changes that"));
             mapping.time_layout.zone_column = Some(at);
-            return;
+            return Ok(());
+        }
+        if let Some(label) = own_labels().find(|label| !says_utc && !zones_to_choose(label).is_empty()) {
+            let message = format!("the zone that column {} names is ambiguous", excerpt(label));
+            let remedy = "give --time-zone a place if the clock follows its summer time, and an offset if it does not";
+            return Err(TableReadError::ambiguous(
+                message,
+                remedy,
+                zones_to_choose(label).into_iter().map(FlagChoice::TimeZone),
+            ));
         }
         // Such a column may as well say where a device stands, beside times in UTC.
         let is_place = |cell: &str| cell.contains('/') && find_zone(cell).is_ok();
@@ -294,6 +344,7 @@ impl TimeSearch<'_> {
                 .notes
                 .push(format!("column {label} is not applied to the times; if they are local, add --time-zone {zone}"));
         }
+        Ok(())
     }
 }
 

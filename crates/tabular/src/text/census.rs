@@ -15,7 +15,7 @@ use std::net::Ipv4Addr;
 use meridian_types::FieldType;
 
 use super::record::CellKind;
-use super::units::{split_unit, without_mark};
+use super::units::{is_number, split_multiple, split_unit, with_leading_minus, without_mark};
 use crate::DecimalMark::{self, Comma, Point};
 use crate::reader::excerpt;
 use crate::time::cite;
@@ -32,6 +32,10 @@ pub(super) struct ValueCensus {
     sole_word: Option<String>,
     /// True if a number has a footnote mark.
     pub(super) has_marks: bool,
+    /// True if a number is negative by parentheses or a minus behind it.
+    pub(super) has_accounting_signs: bool,
+    /// The numbers in front of a suffix such as `K` or `GiB`.
+    pub(super) multiples: Option<Box<Self>>,
     /// True if a string of JSON spells a number, a boolean or "no value".
     pub(super) has_quoted_literal: bool,
     has_non_finite: bool,
@@ -40,7 +44,7 @@ pub(super) struct ValueCensus {
     /// True if a cell is spelled as Meridian never spells a float, such as `1`, `1.50` or `NA`.
     has_foreign_spelling: bool,
     has_fraction: bool,
-    has_code: bool,
+    pub(super) has_code: bool,
     /// The least and the greatest integer, if far from zero. Others count as 0 or -1.
     range: (i128, i128),
     /// Evidence for the point and for the comma.
@@ -80,6 +84,10 @@ impl ValueCensus {
         if kind != CellKind::String && self.observe_plain(line, text, kind) {
             return;
         }
+        if let Some(negative) = with_leading_minus(text).filter(|_| kind != CellKind::String) {
+            self.has_accounting_signs = true;
+            return self.observe(line, &negative, kind, keeps_nan);
+        }
         let text = text.trim();
         let is_boolean = is_any_of(text, &["true", "false"]);
         if kind == CellKind::String && self.is_from_database {
@@ -105,11 +113,13 @@ impl ValueCensus {
             self.has_marks = self.has_marks || without_mark(text).is_some();
             self.first_word.get_or_insert_with(|| cite(line, text));
             self.observe_unit(line, text, kind);
+            if let Some((number, ..)) = split_multiple(text) {
+                self.multiples.get_or_insert_default().observe(line, number, CellKind::Bare, false);
+            }
         }
     }
 
     fn observe_unit(&mut self, line: u64, text: &str, kind: CellKind) {
-        let is_number = |number: &str| [Point, Comma].into_iter().any(|mark| normalize_number(number, mark).is_some());
         let Some((unit, number)) = split_unit(text).filter(|(_, number)| is_number(number)) else { return };
         let measured = self.measured.get_or_insert_with(|| {
             let are_strings = kind == CellKind::String;
@@ -134,7 +144,7 @@ impl ValueCensus {
             measured.others.is_none() && !self.has_nonzero && (is_numeric || are_most)
         };
         let MeasuredValues { unit, numbers, .. } = *self.measured.take_if(is_shared)?;
-        *self = numbers;
+        *self = Self { has_accounting_signs: self.has_accounting_signs, ..numbers };
         Some(unit)
     }
 
@@ -147,6 +157,11 @@ impl ValueCensus {
             Some((_, other)) => Some(format!("mixed units, such as {} and {}", excerpt(unit), excerpt(other))),
             None => self.has_nonzero.then(|| format!("numbers with and without the unit {}", excerpt(unit))),
         }
+    }
+
+    /// True if most words are numbers with a suffix that may multiply them.
+    pub(super) fn has_multiples(&self) -> bool {
+        self.multiples.as_ref().is_some_and(|multiples| 2 * multiples.numbers > self.words)
     }
 
     /// Returns the word of a field that has only this one beside its numbers, such as `MM`.

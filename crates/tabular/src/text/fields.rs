@@ -7,7 +7,7 @@ use meridian_types::FieldType;
 
 use super::census::ValueCensus;
 use super::record::CellKind;
-use super::units::{split_unit, without_mark};
+use super::units::{multiplied, split_unit, with_leading_minus, without_mark};
 use super::{FILE_COLUMNS_MAX, check_count};
 use crate::reader::excerpt;
 use crate::value::{is_missing, is_nan, parse_value};
@@ -130,7 +130,8 @@ impl FieldTable {
         let mut marks = numeric.iter().filter_map(|field| field.census.certain_mark());
         let of_file = marks.next().filter(|first| marks.all(|mark| mark == *first)).or(usual_mark);
         for field in numeric {
-            field.mark = options.text.decimal.map_or(field.census.decimal_mark(of_file), Ok).map_err(|number| {
+            let numbers = field.census.multiples.as_deref().filter(|_| field.multiplies()).unwrap_or(&field.census);
+            field.mark = options.text.decimal.map_or(numbers.decimal_mark(of_file), Ok).map_err(|number| {
                 let message = format!("field {}: {number} may have a fraction or thousands", excerpt(&field.name));
                 let remedy = "name the decimal mark with --decimal point or --decimal comma";
                 let mut marks = [DecimalMark::Point, DecimalMark::Comma];
@@ -163,6 +164,11 @@ impl FieldPlan {
             return if is_missing(text.trim()) { Ok(None) } else { Err(super::CHANGED.into()) };
         };
         let mark = if kind == CellKind::Literal { DecimalMark::Point } else { self.mark };
+        let is_number = field_type != FieldType::Str;
+        let negative = (self.census.has_accounting_signs && is_number).then(|| with_leading_minus(text)).flatten();
+        let product = self.multiplies().then(|| multiplied(text, mark)).flatten();
+        let mark = if product.is_some() { DecimalMark::Point } else { mark };
+        let text = product.as_deref().or(negative.as_deref()).unwrap_or(text);
         let number = self.unit.as_ref().and_then(|unit| split_unit(text).filter(|(own, _)| own == unit));
         let unmarked = (self.census.has_marks && self.is_numeric()).then(|| without_mark(text)).flatten();
         match (
@@ -185,6 +191,11 @@ impl FieldPlan {
         self.field_type == Some(FieldType::Str)
     }
 
+    /// True if suffixes such as `K` multiply the numbers. It may as well mean kelvin, so that takes `--types`.
+    fn multiplies(&self) -> bool {
+        self.origin == TypeOrigin::Flag && self.is_numeric() && self.census.has_multiples()
+    }
+
     fn describe(&self, fault: &str) -> String {
         let hint = match (self.origin, self.census.mixed_units()) {
             (_, Some(units)) => &format!(", and the column has {units}"),
@@ -202,12 +213,13 @@ impl FieldPlan {
         ];
         let given = choices.into_iter().find(|choice| choice.0.is_some());
         (self.field_type, self.origin) = given.unwrap_or((None, TypeOrigin::Inferred));
+        let name = self.name.to_lowercase();
+        let is_named =
+            |names: &[&str]| name.split(|letter: char| !letter.is_alphabetic()).any(|word| names.contains(&word));
+        // A direction of `090` is no code.
+        self.census.has_code &= !is_named(&["dir", "direction", "winddir", "wdir", "wd", "heading", "bearing"]);
         // In a longitude, `W` is west.
-        let is_position = self
-            .name
-            .to_lowercase()
-            .split(|letter: char| !letter.is_alphabetic())
-            .any(|word| matches!(word, "lon" | "lng" | "long" | "longitude"));
+        let is_position = is_named(&["lon", "lng", "long", "longitude"]);
         if !is_position && (self.is_numeric() || given.is_none()) {
             self.unit = self.census.take_off_unit(self.is_numeric());
         }
@@ -225,6 +237,19 @@ impl FieldPlan {
                     "has numbers and text: values such as {word} go to the field {}",
                     excerpt(&self.name_for_text())
                 )
+            }
+            (_, Some(word)) if self.multiplies() => {
+                format!("has values such as {word} multiplied out: K is 1,000, and KiB is 1,024")
+            }
+            (Some(FieldType::Str), Some(word)) if is_inferred && self.census.has_multiples() => {
+                return Some(format!(
+                    "field {name} is a string, because of values such as {word}; if their suffixes multiply them, \
+                     give it the type float with --types"
+                ));
+            }
+            _ if self.census.has_accounting_signs && self.is_numeric() => {
+                let unit = self.unit.as_ref().map(|unit| format!(", and is stored without its unit {}", excerpt(unit)));
+                format!("has numbers such as (1.5) or 1.5-, which are read as negative{}", unit.unwrap_or_default())
             }
             _ if self.unit.is_some() => format!("is stored without its unit {}", excerpt(self.unit.as_deref()?)),
             _ if self.census.has_marks && self.is_numeric() => {

@@ -5,6 +5,7 @@
 //! Telegraf writes them, give tags and fields. Numbers pass as text, so they keep all their digits.
 
 mod document; // rows within one large object
+mod services; // answers with a shape of their own
 mod values; // the elements of an array
 
 use std::borrow::Cow;
@@ -36,8 +37,16 @@ pub(super) struct JsonSource {
     is_header_due: bool,
     /// `None` for one object a line.
     splitter: Option<ValueSplitter>,
-    /// Notes on a document, and its rows as lines. They replace the input.
-    document: Option<(Vec<String>, Bytes)>,
+    /// Its rows replace the input.
+    document: Option<JsonDocument>,
+}
+
+/// The table within one large object.
+#[derive(Clone)]
+struct JsonDocument {
+    notes: Vec<String>,
+    zone: Option<String>,
+    lines: Bytes,
 }
 
 /// The columns, in the order in which their keys first occur.
@@ -69,7 +78,13 @@ impl JsonSource {
             || first_line.starts_with(b"{")
                 && !first_line.trim_ascii_end().ends_with(b"}")
                 && ends_as_member(first_line);
-        let document = if first_line.starts_with(b"{") { read_document(open()?)? } else { None };
+        let document = if first_line.starts_with(b"{") { read_document(open()?, options)? } else { None };
+        if options.sheet.is_some() && document.is_none() {
+            return Err(TableReadError::refused(
+                "--sheet is given, but the JSON has no tables with names",
+                "leave it out",
+            ));
+        }
         let splitter = (is_spread && document.is_none()).then(ValueSplitter::default);
         let mut source = Self { input, keys: JsonKeys::default(), is_header_due: false, splitter, document };
         source.input = source.own_input().unwrap_or(source.input);
@@ -95,7 +110,7 @@ impl JsonSource {
 
     /// Returns the rows of a document as an input.
     fn own_input(&self) -> Option<TextInput> {
-        let (_, lines) = self.document.as_ref()?;
+        let lines = &self.document.as_ref()?.lines;
         Some(TextInput::new(Box::new(io::Cursor::new(lines.clone())), Some("utf-8")).expect("objects in UTF-8"))
     }
 
@@ -103,7 +118,7 @@ impl JsonSource {
     fn peek(&mut self) -> Result<Option<usize>, TableReadError> {
         match &mut self.splitter {
             Some(splitter) => splitter.peek(&mut self.input),
-            None => self.input.peek_line(),
+            None => self.input.peek_line().map_err(values::too_large),
         }
     }
 }
@@ -114,27 +129,33 @@ fn ends_as_member(line: &[u8]) -> bool {
 }
 
 /// Returns the rows within the input, if that is a single object with a table in it.
-fn read_document(mut input: TextInput) -> Result<Option<(Vec<String>, Bytes)>, TableReadError> {
+fn read_document(mut input: TextInput, options: &ImportOptions) -> Result<Option<JsonDocument>, TableReadError> {
     let mut splitter = ValueSplitter::default();
     let Ok(Some(length)) = splitter.peek(&mut input) else { return Ok(None) };
     let Ok(text) = input.decode(length)?.map(Cow::into_owned) else { return Ok(None) };
+    let text = if members(&text).is_ok() { text } else { replace_non_finite(&text) };
     input.advance(length);
     if !matches!(splitter.peek(&mut input), Ok(None)) {
         return Ok(None);
     }
-    let Some(document::DocumentRows { path, zone, lines }) = document::find_rows(&text)? else { return Ok(None) };
+    let Some(document::DocumentRows { path, zone, lines }) = document::find_rows(&text, options.sheet.as_deref())?
+    else {
+        return Ok(None);
+    };
     let place =
         (!path.is_empty()).then(|| format!("the rows are those under {}, and other keys are left out", excerpt(&path)));
-    let zone = zone.map(|zone| {
-        format!("the document names the zone {}; if its times are local, give that to --time-zone", excerpt(&zone))
-    });
-    Ok(Some((place.into_iter().chain(zone).collect(), lines.into())))
+    let zone = zone.filter(|_| options.time.zone.is_none());
+    let clock = zone
+        .as_ref()
+        .map(|zone| format!("local times are read at {zone}, as the document says; --time-zone changes that"));
+    Ok(Some(JsonDocument { notes: place.into_iter().chain(clock).collect(), zone, lines: lines.into() }))
 }
 
 impl RecordSource for JsonSource {
     fn next(&mut self, record: &mut Record) -> Result<Option<SourceEvent>, TableReadError> {
         if std::mem::take(&mut self.is_header_due) {
-            let header = TableHeader { columns: self.keys.columns.clone(), ..TableHeader::default() };
+            let time_zone = self.document.as_ref().and_then(|document| document.zone.clone());
+            let header = TableHeader { columns: self.keys.columns.clone(), time_zone, ..TableHeader::default() };
             return Ok(Some(SourceEvent::Header(header)));
         }
         while let Some(length) = self.peek()? {
@@ -166,7 +187,7 @@ impl RecordSource for JsonSource {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.input.note().into_iter().chain(self.document.iter().flat_map(|(notes, _)| notes.clone())).collect()
+        self.input.note().into_iter().chain(self.document.iter().flat_map(|document| document.notes.clone())).collect()
     }
 
     fn usual_mark(&self) -> Option<DecimalMark> {

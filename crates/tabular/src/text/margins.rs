@@ -1,9 +1,11 @@
 //! Text around the rows of a table: units below its header, and totals or legal notes below its last row. Such lines
-//! are skipped. A line between rows that has no time stays a bad row.
+//! are skipped. A line between rows that has no time stays a bad row, unless it is the header of a second table.
 
 use meridian_types::Set;
 
 use super::record::Record;
+use crate::TableReadError;
+use crate::mapping::list;
 use crate::series_times::hash_cells;
 use crate::time::looks_like_time;
 use crate::value::{is_any_of, is_error_word, is_missing};
@@ -27,18 +29,52 @@ pub(super) struct TableMargins {
     between: Vec<(u64, u64)>,
     /// Hashes of the lines above.
     repeatable: Set<u64>,
+    /// True if the current table has a row.
+    has_rows: bool,
+    /// A line of names below the last row.
+    second_header: Option<Record>,
 }
 
 impl TableMargins {
-    pub(super) fn observe_row(&mut self, line: u64) {
+    /// Takes note of a row. Refuses one below the header of a second table, whose values would get the wrong names.
+    pub(super) fn observe_row(&mut self, line: u64) -> Result<(), TableReadError> {
+        if let Some(header) = &self.second_header {
+            let labels = list(&Vec::from_iter(header.texts().filter(|label| !label.is_empty())));
+            return Err(TableReadError::refused(
+                format!("line {} begins a second table, with the columns {labels}", header.line),
+                format!(
+                    "put each table into a file of its own, or remove the line if it is no header; --skip-lines {} \
+                     reads only what follows the first table",
+                    header.line - 1
+                ),
+            ));
+        }
         self.rows = Some(extended(self.rows, line));
-        self.below = None;
+        (self.below, self.has_rows) = (None, true);
+        Ok(())
+    }
+
+    /// Takes note of a record that is as wide as its table and has no time, in case it is another header.
+    pub(super) fn observe_names(&mut self, record: &Record, time_column: usize, table_has_numbers: bool) {
+        let is_apart = self.rows.is_some_and(|(_, last)| last + 1 < record.line);
+        let cells = Vec::from_iter(record.texts().filter(|cell| !cell.is_empty()));
+        let is_name = |cell: &str| {
+            cell.contains(char::is_alphabetic) && !is_missing(cell) && !is_error_word(cell) && !resembles_time(cell)
+        };
+        let names = Set::from_iter(cells.iter().filter(|cell| is_name(cell))).len();
+        let is_total = cells.first().is_some_and(|cell| is_any_of(cell.trim_end_matches(':'), TOTAL_WORDS));
+        let are_names = names == cells.len() && table_has_numbers || is_apart && 3 * names > 2 * cells.len();
+        let is_known = self.repeatable.contains(&hash_cells(record.texts()));
+        if self.has_rows && names > 1 && are_names && is_name(record.get(time_column)) && !is_total && !is_known {
+            self.second_header.get_or_insert_with(|| record.clone());
+        }
     }
 
     /// Takes note of a further header. The text above it ends the table before.
     pub(super) fn observe_header(&mut self) {
         let text = self.below.take().filter(|_| self.between.len() < TABLES_MAX);
         self.between.extend(text);
+        (self.has_rows, self.second_header) = (false, None);
     }
 
     /// Takes note of a record without a time. `time_column` is `None` if it does not have the width of the table.

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{CsvSchema, NumberedRow, TableSchema};
 
-const CASES: [(FileFormat, &str); 8] = [
+const CASES: [(FileFormat, &str); 9] = [
     (FileFormat::Csv, include_str!("../../testdata/csv.txt")),
     (FileFormat::Csv, include_str!("../../testdata/types.txt")),
     (FileFormat::Csv, include_str!("../../testdata/times.txt")),
@@ -19,6 +19,7 @@ const CASES: [(FileFormat, &str); 8] = [
     (FileFormat::Csv, include_str!("../../testdata/clock_changes.txt")),
     (FileFormat::Csv, include_str!("../../testdata/headers.txt")),
     (FileFormat::Csv, include_str!("../../testdata/annotated.txt")),
+    (FileFormat::Csv, include_str!("../../testdata/wide.txt")),
     (FileFormat::JsonLines, include_str!("../../testdata/json_lines.txt")),
 ];
 
@@ -167,8 +168,11 @@ proptest! {
         let mut bytes = input(case);
         for (to, from, byte) in edits {
             *to.get_mut(&mut bytes) = byte.unwrap_or(*from.get(&bytes));
-            let rows = read(format, &bytes, flags(case)).unwrap_or_default().1;
-            prop_assert!(rows.is_sorted_by(|a, b| a.0 < b.0) && rows.iter().all(|row| row.1 != Err(CHANGED.into())));
+            let (notes, rows) = read(format, &bytes, flags(case)).unwrap_or_default();
+            // A line with a column for each time has several rows.
+            let is_wide = notes.iter().any(|note| note.starts_with("each cell of the columns"));
+            prop_assert!(rows.is_sorted_by(|a, b| a.0 < b.0 || is_wide && a.0 == b.0));
+            prop_assert!(rows.iter().all(|row| row.1 != Err(CHANGED.into())));
         }
     }
 }
@@ -200,6 +204,7 @@ fn options(flags: &str) -> ImportOptions {
         match flag {
             "measurement" => options.measurement = Some(value.into()),
             "now" => options.time.now = None,
+            "sheet" => options.sheet = Some(value.into()),
             "null" => options.null = names,
             "tags" => options.tags = names,
             "ignore" => options.ignore = names,

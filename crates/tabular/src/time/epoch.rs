@@ -121,7 +121,8 @@ impl EpochCensus {
             Ok(NumberReading::Unknown)
         } else {
             let remedy = "use --precision for a count since 1970, --time-format excel for the days of a spreadsheet, \
-                          or a pattern such as --time-format %Y%m%d%H";
+                          or a pattern such as --time-format %Y%m%d%H; if the numbers count from the start of a \
+                          recording, add that start to them first";
             let patterns: &[&str] = match number.0 / BILLION {
                 _ if are_dates => &["%Y%m%d%H"],
                 1_678..2_262 => &["%Y"],
@@ -129,7 +130,9 @@ impl EpochCensus {
                 100_000..1_000_000 => &["%y%m%d", "%d%m%y", "%Y%m"],
                 _ => &[],
             };
-            let choices = patterns.iter().copied().map(FlagChoice::TimeFormat).chain([FlagChoice::Seconds]);
+            // As seconds, any other number would be a time in the early 1970s.
+            let seconds = are_dates.then_some(FlagChoice::Seconds);
+            let choices = patterns.iter().copied().map(FlagChoice::TimeFormat).chain(seconds);
             Err(TableReadError::ambiguous(format!("the unit of the time {first} is unknown"), remedy, choices))
         }
     }

@@ -1,7 +1,7 @@
 //! Takes apart a date and time as people and programs spell it. A word or a number that is left over makes it no time.
 
 use jiff::SignedDuration;
-use jiff::civil::{Date, DateTime, Time};
+use jiff::civil::{Date, DateTime, ISOWeekDate, Time, Weekday};
 use jiff::fmt::strtime;
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
@@ -9,20 +9,20 @@ use jiff::tz::{Offset, TimeZone};
 use crate::DateOrder;
 use crate::value::is_any_of;
 
-/// The months in English, German, French and Spanish.
+/// The months in English, German, French, Spanish, Dutch, Italian and Portuguese.
 const MONTHS: [&[&str]; 12] = [
-    &["january", "janvier", "enero"],
-    &["february", "février", "febrero"],
-    &["march", "märz", "mrz", "mars", "marzo"],
-    &["april", "avril", "abril"],
-    &["may", "mai", "mayo"],
-    &["june", "juni", "juin", "junio"],
-    &["july", "juli", "juillet", "julio"],
-    &["august", "août", "agosto"],
-    &["september", "septembre", "septiembre"],
-    &["october", "oktober", "octobre", "octubre"],
-    &["november", "novembre", "noviembre"],
-    &["december", "dezember", "décembre", "diciembre"],
+    &["january", "janvier", "enero", "januari", "gennaio", "janeiro"],
+    &["february", "février", "febrero", "februari", "febbraio", "fevereiro"],
+    &["march", "märz", "mrz", "mars", "marzo", "maart", "mrt", "março"],
+    &["april", "avril", "abril", "aprile"],
+    &["may", "mai", "mayo", "mei", "maggio", "maio"],
+    &["june", "juni", "juin", "junio", "giugno", "junho"],
+    &["july", "juli", "juillet", "julio", "luglio", "julho"],
+    &["august", "août", "agosto", "augustus"],
+    &["september", "septembre", "septiembre", "settembre", "setembro"],
+    &["october", "oktober", "octobre", "octubre", "ottobre", "outubro"],
+    &["november", "novembre", "noviembre", "novembro"],
+    &["december", "dezember", "décembre", "diciembre", "dicembre", "dezembro"],
 ];
 const WEEKDAYS: &[&str] = &["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 const FILLERS: &[&str] = &["t", "st", "nd", "rd", "th", "at", "of", "de", "uhr", "年", "月", "日", "년", "월", "일"];
@@ -139,7 +139,17 @@ impl<'a> SpelledTime<'a> {
     }
 
     fn parse_instant(text: &'a str) -> Option<Self> {
-        Self::parse_iso(text).or_else(|| TimeParts::read(text)?.finish())
+        Self::parse_iso(text).or_else(|| TimeParts::read(text)?.finish()).or_else(|| Self::parse_week(text))
+    }
+
+    /// Reads a week of ISO 8601: `2026-W10` is its Monday, and `2026-W10-3` its Wednesday.
+    fn parse_week(text: &str) -> Option<Self> {
+        let (year, rest) = split_digits(text);
+        let (week, rest) = split_digits(rest.strip_prefix('-').unwrap_or(rest).strip_prefix('W')?);
+        let day = if rest.is_empty() { 1 } else { two_digits(rest.strip_prefix('-')?)? };
+        let year = year.parse().ok().filter(|_| year.len() == 4)?;
+        let week = ISOWeekDate::new(year, two_digits(week)?, Weekday::from_monday_one_offset(day).ok()?).ok()?;
+        Some(Self::known(week.date().to_datetime(Time::midnight()), SpelledZone::Local))
     }
 
     /// Reads the start of an interval such as `04.03.2026 10:00 - 04.03.2026 10:15`.
@@ -211,7 +221,7 @@ impl<'a> TimeParts<'a> {
 
     fn read_number(&mut self, text: &'a str) -> Option<&'a str> {
         let (digits, rest) = split_digits(text);
-        if digits.len() <= 2 && (rest.starts_with(':') || self.numbers.len() == 3 && rest.starts_with('.')) {
+        if digits.len() <= 2 && (rest.starts_with([':', 'h']) || self.numbers.len() == 3 && rest.starts_with('.')) {
             let (clock, rest) = split_clock(digits, rest)?;
             return set_once(&mut self.clock, clock).map(|()| rest);
         }
@@ -279,7 +289,12 @@ impl<'a> TimeParts<'a> {
 
 /// True for a time of day without a date, such as `9:30` or `09:30:00 PM`.
 pub(crate) fn is_clock(text: &str) -> bool {
-    text.contains(':') && SpelledTime::parse_instant(&format!("2000/01/01 {text}")).is_some()
+    has_clock_mark(text) && SpelledTime::parse_instant(&format!("2000/01/01 {text}")).is_some()
+}
+
+/// True if a text has a colon, or the `h` of `14h30`.
+pub(crate) fn has_clock_mark(text: &str) -> bool {
+    text.contains(':') || text.as_bytes().windows(3).any(|three| matches!(three, [b'0'..=b'9', b'h', b'0'..=b'9']))
 }
 
 /// Splits `text` behind its leading digits.
@@ -310,7 +325,8 @@ fn split_clock<'a>(hour: &str, text: &'a str) -> Option<(Clock, &'a str)> {
     let (separator, text) = text.split_at(1);
     let (minute, rest) = split_digits(text);
     let (second, (nanos, rest)) = match rest.strip_prefix(separator).map(split_digits) {
-        Some((second, rest)) => (second, split_fraction(rest)?),
+        Some((second, rest)) => (second, split_milliseconds(rest).or_else(|| split_fraction(rest))?),
+        None if separator == "h" && minute.len() == 2 => ("0", (0, rest)),
         // Without seconds, 10.50 may as well be half past ten.
         None if separator == ":" => ("0", (0, rest)),
         None => return None,
@@ -320,6 +336,12 @@ fn split_clock<'a>(hour: &str, text: &'a str) -> Option<(Clock, &'a str)> {
         (hour, minute, second, _) => Clock::At(Time::new(hour, minute, second, nanos).ok()?),
     };
     Some((clock, rest))
+}
+
+/// Reads the `:250` of `10:00:00:250` as nanoseconds, and returns the rest too. Two digits would be frames of a film.
+fn split_milliseconds(text: &str) -> Option<(i32, &str)> {
+    let (digits, rest) = split_digits(text.strip_prefix(':')?);
+    Some((digits.parse::<i32>().ok().filter(|_| digits.len() == 3)? * 1_000_000, rest))
 }
 
 /// Reads the fraction of a second as nanoseconds, if there is one, and returns the rest too.

@@ -8,6 +8,7 @@ use super::{header, skip_to, unnamed_label};
 use crate::mapping::{SAMPLE_ROWS, SourceColumn};
 use crate::text::input::TextInput;
 use crate::text::record::{CellKind, Record, holds_times};
+use crate::time::zone::zone_in_label;
 use crate::{ColumnRole, FlagChoice, ImportOptions, TableReadError};
 
 /// The way in which one file is written.
@@ -22,10 +23,10 @@ pub(in crate::text) struct CsvDialect {
     pub(super) header: Vec<String>,
     pub(super) width: WidthRule,
     /// The columns of the first table, with what its first rows show.
-    pub(super) columns: Vec<SourceColumn>,
+    pub(in crate::text) columns: Vec<SourceColumn>,
     /// The label by which a further header is recognised.
     pub(super) time_label: Option<String>,
-    pub(super) notes: Vec<String>,
+    pub(in crate::text) notes: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,6 +104,9 @@ impl CsvDialect {
     /// Returns the label that a cell of the header gives its column.
     pub(super) fn label(&self, cell: &str, at: usize) -> String {
         let label = if self.syntax.trims { cell.trim_start_matches('\u{feff}').trim() } else { cell };
+        // The header may be written as a comment. In `# of trips`, the sign is a word.
+        let is_comment = |rest: &&str| at == 0 && self.flavor == CsvFlavor::Plain && !rest.starts_with("of ");
+        let label = label.strip_prefix("# ").filter(is_comment).map_or(label, str::trim_start);
         if label.is_empty() { unnamed_label(at) } else { label.to_owned() }
     }
 
@@ -117,6 +121,11 @@ impl CsvDialect {
         self.first_line = first.line;
         if at > 0 {
             self.notes.push(format!("the text above line {} is skipped; --skip-lines changes that", first.line));
+        }
+        let zone =
+            sample.records[..at].iter().find_map(|above| Some((above.line, above.texts().find_map(zone_in_label)?)));
+        if let Some((line, zone)) = zone.filter(|_| options.time.zone.is_none() && flavor == CsvFlavor::Plain) {
+            self.notes.push(format!("line {line} names a zone; if the times are local to it, add --time-zone {zone}"));
         }
         if flavor == CsvFlavor::Plain {
             self.describe_columns(sample, at, options);

@@ -10,6 +10,7 @@ use crate::mapping::SAMPLE_ROWS;
 use crate::mapping::time_column::{has_time_word, is_time_name};
 use crate::text::input::TextInput;
 use crate::text::record::{CellKind, Record};
+use crate::text::wide::dates_among;
 use crate::time::{compact_date, is_clock, looks_like_time};
 use crate::value::is_digits;
 use crate::{ImportOptions, TableReadError};
@@ -137,6 +138,9 @@ impl CsvSample {
     /// Returns the record above the first row that is about as wide, names a time, and has the most distinct words.
     /// Titles and units have fewer.
     fn find_header(&self, options: &ImportOptions) -> Option<usize> {
+        if let Some(at) = self.header_of_dates() {
+            return Some(at);
+        }
         let above_dates = self.first_dated_row().and_then(|row| {
             let width = self.records[row].cells.len();
             // Details above a table often end with an empty line.
@@ -151,6 +155,21 @@ impl CsvSample {
             (naming == TimeNaming::Usual || width == self.usual_cells).then_some(at)
         });
         above_dates.or_else(|| self.header_above_numbers(options))
+    }
+
+    /// Returns the first record below the titles that is as wide as the rows, if it has dates with no dates below them.
+    fn header_of_dates(&self) -> Option<usize> {
+        let has_data = |record: &Record| record.texts().filter(|cell| cell.contains(char::is_numeric)).nth(1).is_some();
+        let at = self.records.iter().position(|record| record.cells.len() == self.usual_cells && has_data(record))?;
+        let labels = Vec::from_iter(self.records[at].texts());
+        let (dates, below) = (dates_among(&labels), self.records.get(at + 1)?);
+        let is_header = !dates.is_empty()
+            && dates.iter().all(|(column, _)| *column > 0 && !looks_like_time(below.get(*column)))
+            && !is_number(labels[0])
+            && self.records[..at]
+                .iter()
+                .all(|above| !above.texts().any(is_time_name) || above.cells.len() < labels.len());
+        is_header.then_some(at)
     }
 
     /// Returns the first of several records that are equally wide, and have a date in the same column. One is enough

@@ -10,18 +10,22 @@ use std::fmt::Write as _;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{JsonString, members};
-use crate::TableReadError;
+use super::{JsonString, members, services};
 use crate::mapping::list;
 use crate::mapping::time_column::is_time_name;
+use crate::reader::excerpt;
 use crate::time::looks_like_time;
+use crate::time::zone::find_zone;
 use crate::value::{is_any_of, is_digits};
+use crate::{FlagChoice, TableReadError};
 
 /// The name of the labels of rows.
 const INDEX_KEY: &str = "index";
 const DEPTH_MAX: usize = 4;
+/// Most tables that are looked for.
+const TABLES_MAX: usize = 8;
 /// Limit on the rewritten text, in which each row repeats the names.
-const LINES_BYTES_MAX: usize = 256 << 20;
+pub(super) const LINES_BYTES_MAX: usize = 256 << 20;
 
 /// Rows that were found in a document.
 pub(super) struct DocumentRows {
@@ -62,25 +66,37 @@ struct NamedColumns<'a> {
     index: Vec<&'a RawValue>,
 }
 
-/// Returns the rows of a document, or `None` if it is itself a row.
-pub(super) fn find_rows(document: &str) -> Result<Option<DocumentRows>, TableReadError> {
+/// Returns the rows of a document, or `None` if it is itself a row. `wanted` is the path of one of several tables.
+pub(super) fn find_rows(document: &str, wanted: Option<&str>) -> Result<Option<DocumentRows>, TableReadError> {
     let own = members(document).unwrap_or_default();
     let is_plain = |value: &RawValue| !value.get().starts_with(['{', '[']);
     if !document.contains('\n') && own.iter().any(|(JsonString(key), value)| is_time_name(key) && is_plain(value)) {
         return Ok(None);
     }
-    let zone = own.iter().find(|(JsonString(key), _)| is_any_of(key, &["timezone", "time_zone", "tz"]));
-    let zone =
-        zone.and_then(|(_, name)| serde_json::from_str::<String>(name.get()).ok()).filter(|name| name.contains('/'));
+    let zone = stated_zone(&own);
     let mut found = BTreeMap::new();
-    match serde_json::from_str::<InfluxAnswer<'_>>(document) {
-        Ok(answer) => drop(found.insert("results".to_owned(), influx_lines(&answer))),
-        Err(_) => search(document, "", 0, &mut found),
+    if let Ok(answer) = serde_json::from_str::<InfluxAnswer<'_>>(document) {
+        found.insert("results".to_owned(), influx_lines(&answer));
+    } else if let Some(lines) = services::prometheus_lines(document) {
+        found.insert("data.result".to_owned(), lines);
+    } else {
+        search(document, "", 0, &mut found);
     }
-    if found.len() > 1 {
-        let paths = Vec::from_iter(found.keys().map(String::as_str));
-        let remedy = format!("take one of them out first, as with jq '.{}'", paths[0]);
-        return Err(TableReadError::refused(format!("the JSON has several tables: {}", list(&paths)), remedy));
+    let paths = Vec::from_iter(found.keys().map(String::as_str));
+    match wanted {
+        Some(wanted) if paths.contains(&wanted) => found.retain(|path, _| path == wanted),
+        Some(wanted) if !paths.is_empty() => {
+            let message = format!("--sheet names {}, but the JSON has no such table", excerpt(wanted));
+            return Err(TableReadError::refused(message, format!("its tables are {}", list(&paths))));
+        }
+        None if paths.len() > 1 => {
+            return Err(TableReadError::ambiguous(
+                format!("the JSON has several tables: {}", list(&paths)),
+                "choose one with --sheet, and give each its own --measurement",
+                found.keys().cloned().map(FlagChoice::Sheet),
+            ));
+        }
+        _ => {}
     }
     match found.pop_first() {
         Some((_, lines)) if lines.len() > LINES_BYTES_MAX => Err(TableReadError::refused(
@@ -91,14 +107,31 @@ pub(super) fn find_rows(document: &str) -> Result<Option<DocumentRows>, TableRea
     }
 }
 
-/// Adds the tables with times in and below an object. The first two are enough to know that there are several.
+/// Returns the zone that the members of a document state. An offset wins over a name: Open-Meteo has both, and its
+/// times keep that offset in all seasons.
+fn stated_zone(members: &[(JsonString<'_>, &RawValue)]) -> Option<String> {
+    let member =
+        |keys: &[&str]| members.iter().find(|(JsonString(key), _)| is_any_of(key, keys)).map(|found| found.1.get());
+    let offset = member(&["utc_offset_seconds"])
+        .and_then(|seconds| seconds.trim_matches('"').trim_end_matches(".0").parse::<i32>().ok())
+        .map(|seconds| {
+            let minutes = seconds.unsigned_abs() / 60;
+            format!("{}{:02}:{:02}", if seconds < 0 { '-' } else { '+' }, minutes / 60, minutes % 60)
+        });
+    let name = || serde_json::from_str::<String>(member(&["timezone", "time_zone", "tz"])?).ok();
+    offset.or_else(name).filter(|zone| find_zone(zone).is_ok())
+}
+
+/// Adds the tables with times in and below an object.
 fn search(object: &str, path: &str, depth: usize, found: &mut BTreeMap<String, String>) {
-    let Some(members) = members(object).ok().filter(|_| depth <= DEPTH_MAX && found.len() < 2) else { return };
+    let Some(members) = members(object).ok().filter(|_| depth <= DEPTH_MAX && found.len() < TABLES_MAX) else { return };
     let table = serde_json::from_str::<NamedColumns<'_>>(object).map(|table| row_lines(&table));
     if let Some(lines) = table
         .ok()
         .or_else(|| column_lines(&members))
         .or_else(|| indexed_lines(&members))
+        .or_else(|| services::pair_lines(&members))
+        .or_else(|| column_lines(&services::nested_columns(&members).filter(|_| !path.is_empty())?))
         .filter(|lines| has_time(lines))
     {
         found.insert(path.to_owned(), lines);
@@ -175,7 +208,7 @@ fn indexed_lines(outer: &[(JsonString<'_>, &RawValue)]) -> Option<String> {
 }
 
 /// True for a date, or a count since 1970.
-fn is_time_key(key: &str) -> bool {
+pub(super) fn is_time_key(key: &str) -> bool {
     looks_like_time(key) || key.len() >= 10 && is_digits(key)
 }
 
@@ -212,7 +245,7 @@ fn cells<'a>(table: &'a NamedColumns<'_>, row: &'a [&RawValue]) -> impl Iterator
 }
 
 /// Appends an object, unless the text is over its limit already.
-fn push_line<'a>(lines: &mut String, members: impl Iterator<Item = (&'a str, String)>) {
+pub(super) fn push_line<'a>(lines: &mut String, members: impl Iterator<Item = (&'a str, String)>) {
     if lines.len() > LINES_BYTES_MAX {
         return;
     }
@@ -225,6 +258,6 @@ fn push_line<'a>(lines: &mut String, members: impl Iterator<Item = (&'a str, Str
 }
 
 /// Strings of JSON have no line ends of their own, so all of them are mere spacing.
-fn on_one_line(value: &RawValue) -> String {
+pub(super) fn on_one_line(value: &RawValue) -> String {
     value.get().replace(['\n', '\r'], "")
 }

@@ -42,13 +42,7 @@ fn value_length(input: &mut TextInput) -> Result<usize, TableReadError> {
         match end_of_value(input.window()) {
             Some(length) => return Ok(length),
             None if input.is_complete => return Err(truncated()),
-            None => input.extend().map_err(|error| match error {
-                TableReadError::Refused { .. } => TableReadError::refused(
-                    "a JSON value is larger than the limit of 16 MiB",
-                    "take the array of rows out of it first, as with jq -c '.data[]'",
-                ),
-                other => other,
-            })?,
+            None => input.extend().map_err(too_large)?,
         }
     }
 }
@@ -73,6 +67,17 @@ fn end_of_value(bytes: &[u8]) -> Option<usize> {
             _ => {}
         }
         at += 1;
+    }
+}
+
+/// Words the refusal of a line or a value that is over the limit.
+pub(super) fn too_large(error: TableReadError) -> TableReadError {
+    match error {
+        TableReadError::Refused { .. } => TableReadError::refused(
+            "a JSON value is larger than the limit of 16 MiB",
+            "ask its source for CSV or a shorter range of time, or take its rows out first, as with jq -c '.data[]'",
+        ),
+        other => other,
     }
 }
 
