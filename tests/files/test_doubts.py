@@ -32,11 +32,6 @@ ADVICE = {
             "--time-column 'Until (date),Until (time)'": {"2025-01-01T01:00": 0, "2025-01-01T02:00": 1},
         },
     ),
-    "a time that never occurs": (
-        SPRING + "2025-03-30 03:00,3\n",
-        BERLIN,
-        {"--ambiguous-time skip": {"2025-03-30T00:00": 1, "2025-03-30T01:00": 3}},
-    ),
     "a clock that is set late": (
         SPRING,
         BERLIN,
@@ -53,7 +48,7 @@ ADVICE = {
     "days of a spreadsheet": (
         "time,v\n45658.5,1\n",
         "",
-        {"--time-format excel": {"2025-01-01T12:00": 1}, "--precision s": {"1970-01-01T12:40": 1}},
+        {"--time-format excel": {"2025-01-01T12:00": 1}},
     ),
     "an abbreviation": (
         "time,v\n2025-07-01 12:00 BST,1\n",
@@ -61,11 +56,6 @@ ADVICE = {
         {"--time-zone Europe/London": {"2025-07-01T11:00": 1}},
     ),
     "two abbreviations": ("time,v\n2025-07-01 12:00 IST,1\n2025-07-01 12:00 CST,2\n", "", {}),
-    "revised values": (
-        "time,v\n2025-01-01,1.5\n2025-01-01,2.5\n",
-        "",
-        {"--allow-overwrites": {"2025-01-01T00:00": 2.5}},
-    ),
 }
 
 
@@ -131,7 +121,10 @@ def test_a_repeated_hour_is_kept_for_each_inferred_series(files):
 
 def test_a_repeated_hour_in_utc_suggests_a_zone(files):
     rows = "".join(f"2025-10-26 {clock},{v}.5\n" for v, clock in enumerate(AUTUMN))
-    assert "--time-zone keeps both" in files.load(files.save("m.csv", "time,v\n" + rows), code=3).stderr
+    zoned, lossy = files.commands_for(files.save("m.csv", "time,v\n" + rows))
+    assert (zoned.endswith(BERLIN), lossy.endswith("--allow-overwrites")) == (True, True)
+    files.shell(zoned)
+    assert len(files.rows()) == len(AUTUMN)
 
 
 def test_counts_are_exact_however_far_apart_rows_are(files):

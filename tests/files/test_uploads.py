@@ -76,6 +76,7 @@ class Uploads(BackupCase):
         events = self.upload(content)
         self.assertEqual((events["error"]["exit_code"], self.rows("a")), (3, []))
         [option] = events["choices"][0]
+        self.assertEqual([outcome["counts"]["rows"] for outcome in events["outcomes"]], [2, 2])
         options = {option["name"]: option["value"]}
         self.assertEqual(self.upload(content, dry_run="true", **options)["preview"]["lines"], 2)
         self.assertEqual(self.rows("a"), [])

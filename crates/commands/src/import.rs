@@ -4,6 +4,7 @@
 mod advice; // commands that would work
 mod check; // reads all tables before the first write
 mod counts; // values that the cluster has after a copy
+mod destination; // rows that a database would reject
 mod dry_run; // shows the mapping and the first rows
 mod file; // one input and its format
 mod findings; // bad cells, gaps and notes
@@ -15,11 +16,13 @@ mod plan; // everything that is settled before the first write
 mod policies; // creates databases and retention policies
 mod prometheus; // copies a running Prometheus
 mod reader; // the rows of all files
+mod replacements; // stored rows with other text
 mod routes; // destinations of InfluxDB's export files
 mod spool; // temporary files
 mod state; // the file from which a copy resumes
 mod survey; // first pass over InfluxDB's export files
 mod table; // the rows of one table
+mod tally; // what an import would store and lose
 mod uploaded; // a file that was uploaded to a router
 
 use std::path::PathBuf;
@@ -53,7 +56,7 @@ created, and none are merged.
 
 Tables are read in full before anything is stored. If their rows would overwrite each other, a text
 column that distinguishes them becomes a tag. If anything is ambiguous, nothing is written, and the
-error lists the commands that would work.
+error lists the commands that would work, with the rows and series that each stores and loses.
 
 Valid lines and cells are stored; invalid ones are counted, and the first ten are listed. In line
 protocol, the later line wins if two have the same series, field and timestamp. Importing a file
@@ -201,8 +204,15 @@ async fn prepare(args: &ImportArgs, server: &Server) -> Result<ImportPlan, CliEr
     if let Some(database) = args.db.as_ref().filter(|_| plan.has_tables()) {
         let stored = plan::stored_tables(server, database).await?.unwrap_or_default();
         let env = server.env.clone();
-        let check = move || plan.check_tables(&env, stored).map(|()| plan).map_err(|(refusal, _)| refusal);
-        plan = meridian_env::run(&*server.env.work, Class::Scan, check).await?;
+        // A token that may only write gets no list.
+        let times = crate::db::policies(server).await.map_or(destination::ALL_TIMES, |catalogue| {
+            destination::accepted_times(&catalogue, database, env.clock.wall().nanos())
+        });
+        let check =
+            move || plan.check_tables(&env, stored, &times).map(|texts| (plan, texts)).map_err(|(refusal, _)| refusal);
+        let texts;
+        (plan, texts) = meridian_env::run(&*server.env.work, Class::Scan, check).await?;
+        texts.warn(server, database).await;
     }
     output::say(&plan.routing.describe());
     policies::create_missing(server, &plan.routing.policies).await?;

@@ -29,7 +29,7 @@ export class ImportOptions {
     encoding: textInput("Encoding", { placeholder: "shift_jis" }),
     skip_lines: textInput("Lines above the header", { type: "number", min: 0 }),
     header: textInput("Column names", { placeholder: "if there is no header" }),
-    sheet: textInput("Sheet"),
+    sheet: textInput("Sheet", { placeholder: "or table of JSON" }),
     member: textInput("File in the archive"),
     allow_overwrites: choice("Allow rows to overwrite each other", ["yes"], "no"),
   };

@@ -20,18 +20,21 @@ const COLUMNS_MAX = 200;
 const CELL_LENGTH_MAX = 200;
 
 /**
- * @param {ImportReport} report
+ * @param {ImportReport & {outcomes?: {text: string, gives_up_rows: boolean}[]}} report
  * @param {ImportOptions} options
  * @returns {Child[]}
  */
-export function findings({ error, choices = [], messages, preview, summary }, options) {
+export function findings({ error, choices = [], outcomes = [], messages, preview, summary }, options) {
   const counts = summary ?? preview;
   const rejected = [...(counts?.first_refused ?? []), ...(counts?.first_refused_cells ?? [])];
   const total = (counts?.refused ?? 0) + (counts?.refused_cells ?? 0);
-  const buttons = choices.map((choice) => {
+  const buttons = choices.map((choice, at) => {
     const text = options.describe(choice);
-    return element("button", { "data-key": text, onclick: () => options.apply(choice) }, text);
+    const button = element("button", { "data-key": text, onclick: () => options.apply(choice) }, text);
+    return element("div", { class: "row" }, button, element("small", { class: "muted" }, outcomes[at]?.text ?? ""));
   });
+  const allLoseRows = outcomes.length > 0 && outcomes.every((outcome) => outcome.gives_up_rows);
+  const prompt = allLoseRows ? "No choice keeps every row. Correct the file, or accept a loss:" : "Choose one:";
   const notes = [...new Set([...(counts?.notes ?? []), ...messages.map((text) => text.replace(/^note: /, ""))])];
   /** @type {import("../cards.js").TableColumn<import("./upload.js").RejectedLine>[]} */
   const columns = [
@@ -53,7 +56,7 @@ export function findings({ error, choices = [], messages, preview, summary }, op
           element("small", {}, "Lines without a timestamp get the same time, so give each its own."),
         )
       : null,
-    buttons.length > 0 && element("div", { class: "row" }, "Choose one:", buttons),
+    buttons.length > 0 && element("div", { class: "stack" }, element("div", {}, prompt), buttons),
     notes.length > 0 &&
       element("ul", { class: "import-notes muted" }, ...notes.map((note) => element("li", {}, options.relabel(note)))),
     rejected.length > 0 &&

@@ -1,5 +1,5 @@
 //! Turns a refusal into commands that work. Each is tried on the input before it is printed, and gets further flags
-//! until nothing is in doubt. Calls block.
+//! until nothing is in doubt. A command that gives up rows is printed only below one that does not. Calls block.
 
 use std::time::Duration;
 
@@ -7,16 +7,24 @@ use meridian_env::Instant;
 use meridian_tabular::{AmbiguousTime, FlagChoice, ImportOptions};
 use serde_json::json;
 
-use super::check::{CheckedTables, ImportInputs, ImportRefusal};
+use super::check::{ImportInputs, ImportRefusal};
+use super::tally::ImportTally;
 use super::uploaded::print_event;
 use crate::failure::CliError;
 
-/// Most commands that are printed, and most choices that are tried for each further doubt.
+/// Most commands that are printed.
 const COMMANDS_MAX: usize = 5;
 /// Most flags that are added to a command.
 const FLAGS_MAX: usize = 6;
 /// Time after which no further trial begins. A flag is then advised untried.
 const TRIALS_MAX: Duration = Duration::from_secs(60);
+
+/// Flags with which the input passes its check.
+struct Solution {
+    flags: Vec<FlagChoice>,
+    /// `None` if they were not tried.
+    tally: Option<ImportTally>,
+}
 
 /// Returns the error of a refusal, with the commands that would load the input. `arguments` are those of this process.
 pub(super) fn with_commands(
@@ -26,26 +34,51 @@ pub(super) fn with_commands(
     arguments: &[String],
 ) -> CliError {
     let CliError::Failed { mut failure, help: Some(mut help) } = refusal.error else { return refusal.error };
-    let solutions = solve(inputs, options, &refusal.choices, &[], inputs.env.clock.now() + TRIALS_MAX);
+    let solutions = solutions(inputs, options, &refusal.choices);
     failure.message += "; nothing was written";
+    let keeps_rows = solutions.iter().any(|solution| !solution.gives_up_rows());
     help += match solutions.len() {
         0 => "",
+        _ if !keeps_rows => "\nNo command keeps every row. Correct the file, or accept a loss by adding flags:",
         1 => "\nThis command loads it:",
         _ => "\nEach of these commands loads it:",
     };
-    help.extend(solutions.iter().map(|flags| format!("\n  {}", command(arguments, flags))));
+    for solution in &solutions {
+        let words = match keeps_rows {
+            true => command(arguments, &solution.flags),
+            false => Vec::from_iter(spelled(&solution.flags).map(|word| quoted(&word))).join(" "),
+        };
+        help += &format!("\n  {words}\n    {}", solution.describe());
+    }
     CliError::with_help(failure, help)
 }
 
-/// Returns the error of a refusal, and prints the options that would load an upload as an event.
+/// Returns the error of a refusal, and prints the options that would load an upload, and their counts, as events.
 pub(super) fn with_event(inputs: ImportInputs<'_>, options: &ImportOptions, refusal: ImportRefusal) -> CliError {
     let option = |flag: &FlagChoice| {
         let (name, value) = flag.spelling();
         json!({"name": name.trim_start_matches('-').replace('-', "_"), "value": value, "adds": flag.is_additive()})
     };
-    let solutions = solve(inputs, options, &refusal.choices, &[], inputs.env.clock.now() + TRIALS_MAX);
-    let choices = Vec::from_iter(solutions.iter().map(|flags| Vec::from_iter(flags.iter().map(option))));
-    print_event("choices", &choices).err().unwrap_or(refusal.error)
+    let outcome = |solution: &Solution| {
+        let text = solution.describe();
+        json!({"text": text, "gives_up_rows": solution.gives_up_rows(), "counts": solution.tally})
+    };
+    let solutions = solutions(inputs, options, &refusal.choices);
+    let choices = Vec::from_iter(solutions.iter().map(|solution| Vec::from_iter(solution.flags.iter().map(option))));
+    let outcomes = Vec::from_iter(solutions.iter().map(outcome));
+    print_event("choices", &choices).and_then(|()| print_event("outcomes", &outcomes)).err().unwrap_or(refusal.error)
+}
+
+/// Returns the ways to load the input, the one with the least loss first.
+fn solutions(inputs: ImportInputs<'_>, options: &ImportOptions, choices: &[FlagChoice]) -> Vec<Solution> {
+    let mut solutions = solve(inputs, options, choices, &[], inputs.env.clock.now() + TRIALS_MAX);
+    let most = solutions.iter().filter_map(|solution| solution.tally).map(|tally| tally.series).max();
+    for Solution { flags, tally } in &mut solutions {
+        if let Some(tally) = tally.as_mut().filter(|_| flags.contains(&FlagChoice::AllowOverwrites)) {
+            tally.lost_series = most.unwrap_or_default().saturating_sub(tally.series);
+        }
+    }
+    solutions
 }
 
 /// Returns the flags that each choice needs in all, after those that are `chosen`. Ways that lose rows come last.
@@ -55,12 +88,11 @@ fn solve(
     choices: &[FlagChoice],
     chosen: &[FlagChoice],
     deadline: Instant,
-) -> Vec<Vec<FlagChoice>> {
+) -> Vec<Solution> {
     let is_new = |choice: &&FlagChoice| !chosen.contains(choice) && chosen.len() < FLAGS_MAX;
-    let mut solutions: Vec<Vec<FlagChoice>> = Vec::new();
+    let mut solutions: Vec<Solution> = Vec::new();
     for choice in choices.iter().filter(is_new) {
-        let is_lossless = |flags: &Vec<FlagChoice>| loss_of(flags) <= loss_of(chosen);
-        if solutions.len() == COMMANDS_MAX || !chosen.is_empty() && solutions.iter().any(is_lossless) {
+        if !chosen.is_empty() && solutions.iter().any(|solution| loss_of(&solution.flags) <= loss_of(chosen)) {
             break;
         }
         // A flag that is chosen already has its other values tried beside it.
@@ -70,23 +102,44 @@ fn solve(
         let mut options = options.clone();
         choice.apply(&mut options);
         let flags = [chosen, std::slice::from_ref(choice)].concat();
-        let is_certain = *choice == FlagChoice::AllowOverwrites || inputs.env.clock.now() >= deadline;
-        match if is_certain { Ok(false) } else { inputs.check(&options).map(CheckedTables::refuses_many_rows) } {
-            Ok(true) => {}
-            Ok(false) => solutions.push(flags),
+        if inputs.env.clock.now() >= deadline {
+            solutions.push(Solution { flags, tally: None });
+            continue;
+        }
+        match inputs.check(&options).map(|checked| ImportTally::count(inputs, checked).ok()) {
+            Ok(Some(tally)) if tally.refuses_many_rows() && *choice != FlagChoice::AllowOverwrites => {}
+            Ok(tally) => solutions.push(Solution { flags, tally }),
             Err(next) => solutions.extend(solve(inputs, &options, &next.choices, &flags, deadline).into_iter().take(1)),
         }
     }
-    solutions.sort_by_key(|flags| loss_of(flags));
+    solutions
+        .sort_by_key(|Solution { flags, tally }| (loss_of(flags), tally.map_or(u64::MAX, |tally| tally.lost_rows())));
     // A choice that needs overwrites as well is left out if another needs none, or if it only moves the time.
-    let has_better = solutions.iter().any(|flags| !flags.contains(&FlagChoice::AllowOverwrites));
+    let has_better = solutions.iter().any(|solution| !solution.flags.contains(&FlagChoice::AllowOverwrites));
     let allows_directly = choices.contains(&FlagChoice::AllowOverwrites);
-    solutions.retain(|flags| match &flags[chosen.len()..] {
+    solutions.retain(|solution| match &solution.flags[chosen.len()..] {
         [FlagChoice::TimeColumns(_), .., FlagChoice::AllowOverwrites] => !has_better && !allows_directly,
         [_, .., FlagChoice::AllowOverwrites] => !has_better,
         _ => true,
     });
+    solutions.truncate(COMMANDS_MAX);
     solutions
+}
+
+impl Solution {
+    /// True if the flags leave out valid rows.
+    fn gives_up_rows(&self) -> bool {
+        loss_of(&self.flags) > 0
+    }
+
+    fn describe(&self) -> String {
+        let Some(tally) = self.tally else { return "was not counted, and may lose rows: try it with --dry-run".into() };
+        let is_part = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Sheet(_) | FlagChoice::Member(_)));
+        let drops_columns = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Ignore(_)));
+        let part = if is_part { "reads only this part of the file, " } else { "" };
+        let columns = if drops_columns { "leaves out these columns, " } else { "" };
+        format!("{part}{columns}{}", tally.describe())
+    }
 }
 
 /// Ranks flags by the rows that they give up: none, those at a change of the clocks, or any that are overwritten.
@@ -113,13 +166,16 @@ fn command(arguments: &[String], flags: &[FlagChoice]) -> String {
             words.push(word.clone());
         }
     }
-    for (flag, value) in flags.iter().map(FlagChoice::spelling) {
-        match value {
-            Some(value) if value.starts_with('-') => words.push(format!("{flag}={value}")),
-            value => words.extend([flag.to_owned()].into_iter().chain(value)),
-        }
-    }
+    words.extend(spelled(flags));
     Vec::from_iter(words.iter().chain(paths).map(|word| quoted(word))).join(" ")
+}
+
+/// Returns the arguments that stand for flags.
+fn spelled(flags: &[FlagChoice]) -> impl Iterator<Item = String> {
+    flags.iter().map(FlagChoice::spelling).flat_map(|(flag, value)| match value {
+        Some(value) if value.starts_with('-') => vec![format!("{flag}={value}")],
+        value => Vec::from_iter([flag.to_owned()].into_iter().chain(value)),
+    })
 }
 
 /// Quotes a word for a shell. Control characters, which come from the file, never reach the terminal as they are.

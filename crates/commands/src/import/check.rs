@@ -3,8 +3,13 @@
 //! Rows that would overwrite each other lack a tag or a part of their time. A text column with few values that tells
 //! them apart becomes a tag. Anything less certain is refused, with the flags that could help.
 
+use std::cmp::Reverse;
+use std::ops::RangeInclusive;
+
 use meridian_env::Env;
-use meridian_tabular::{AmbiguousTime, FileFormat, FlagChoice, ImportOptions, SeriesTimes, is_time_text};
+use meridian_tabular::{
+    AmbiguousTime, FileFormat, FlagChoice, ImportOptions, SeriesTimes, is_time_text, zones_that_repeat,
+};
 use meridian_types::{Code, Failure};
 
 use super::file::InputFile;
@@ -17,6 +22,8 @@ use crate::write::position;
 const OPEN_TABLES_MAX: usize = 4;
 /// Most tags that are tried together.
 const TAGS_MAX: usize = 8;
+/// Most fields that are tried for each of them.
+const CANDIDATES_MAX: usize = 3;
 /// A tag changes from row to row at most so many times more often than it tells two rows apart. A column such as the
 /// direction of the wind differs in a few colliding rows by chance.
 const CHANGES_PER_CONFLICT_MAX: u64 = 100;
@@ -28,6 +35,8 @@ pub(super) struct ImportInputs<'a> {
     pub(super) files: &'a [InputFile],
     /// The names of the files in reports.
     pub(super) names: &'a [String],
+    /// The times that the database takes.
+    pub(super) accepted_times: &'a RangeInclusive<i64>,
 }
 
 /// Tables that can be imported.
@@ -106,10 +115,19 @@ impl ImportInputs<'_> {
     }
 
     /// Shows each good row to `visit`, until that returns false. Leaves the open readers in front of their first rows.
-    fn read_rows(
+    pub(super) fn read_rows(
         self,
         checked: &mut CheckedTables,
         mut visit: impl FnMut(usize, &meridian_client::PackedRow) -> Result<bool, CliError>,
+    ) -> Result<(), ImportRefusal> {
+        self.read_tables(checked, |index, reader| reader.visit_rows(|line, row| visit(position(index, line), row)))
+    }
+
+    /// Hands each table to `read` with the index of its file, until that returns false. Rewinds the open readers.
+    pub(super) fn read_tables(
+        self,
+        checked: &mut CheckedTables,
+        mut read: impl FnMut(usize, &mut TableReader) -> Result<bool, CliError>,
     ) -> Result<(), ImportRefusal> {
         for (index, file) in self.tables(&checked.options) {
             let mut opened = None;
@@ -117,7 +135,7 @@ impl ImportInputs<'_> {
                 Some((_, reader)) => reader,
                 None => opened.insert(self.open(file, &checked.options)?),
             };
-            let goes_on = reader.visit_rows(|line, row| visit(position(index, line), row))?;
+            let goes_on = read(index, reader)?;
             reader.rewind()?;
             if !goes_on {
                 break;
@@ -153,21 +171,15 @@ impl ImportInputs<'_> {
         {
             return Ok(tagged);
         }
-        let is_likely = |field: &FieldProfile, is_first: bool| match field.first_text {
-            Some(_) => {
-                field.could_be_tag() && (is_first || CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes)
-            }
-            None => field.has_few_values() && 4 * field.conflicts >= field.rows,
-        };
-        let tagged = self
-            .add_tags(&checked, &is_likely)
-            .filter(|tagged| 2 * tagged.overwrites.conflicts <= checked.overwrites.conflicts);
-        let tags =
-            Vec::from_iter(tagged.into_iter().flat_map(|tagged| tagged.options.inferred_tags).map(|(_, name)| name));
+        let tagged = self.likely_tags(&checked).into_iter().flat_map(|tagged| tagged.options.inferred_tags);
+        let tags = Vec::from_iter(tagged.map(|(_, name)| name));
         let mut report = checked.overwrites.report(self.names).expect("a conflict has a first row");
         report.suggested_tags = options.tags.iter().filter(|_| !tags.is_empty()).chain(&tags).cloned().collect();
         let is_shifted = matches!(options.time.ambiguous, Some(AmbiguousTime::Earlier | AmbiguousTime::Later));
-        let mut choices = checked.time_choices.clone();
+        let first = checked.overwrites.first.filter(|_| options.time.zone.is_none());
+        let zones = first.map(|first| zones_that_repeat(first.time)).unwrap_or_default();
+        let mut choices = Vec::from_iter(zones.into_iter().map(FlagChoice::TimeZone));
+        choices.extend(checked.time_choices.iter().cloned());
         choices.extend(is_shifted.then_some(FlagChoice::AmbiguousTime(AmbiguousTime::Skip)));
         choices.extend((!tags.is_empty()).then_some(FlagChoice::Tags(tags)));
         choices.push(FlagChoice::AllowOverwrites);
@@ -175,13 +187,33 @@ impl ImportInputs<'_> {
             "name the columns that distinguish such rows with --tags or --time-column, or keep only the last row with \
              --allow-overwrites"
                 .to_owned();
-        if options.time.zone.is_none() && checked.overwrites.first.is_some_and(|first| may_be_repeated_hour(first.time))
-        {
-            remedy += "; if the times are local, --time-zone keeps both passes of the hour that repeats in autumn";
+        if first.is_some_and(|first| may_be_repeated_hour(first.time)) {
+            remedy += "; if the times are local, --time-zone keeps both passes of the hour that repeats in autumn: \
+                       name the zone in which they were recorded";
         }
         let file = if let [only] = self.files { format!("{}: ", only.name) } else { String::new() };
         let error = CliError::with_help(Failure::new(Code::BadRequest, file + &report.forecast()), remedy);
         Err(ImportRefusal { error, choices, overwrites: Some(Box::new(report)) })
+    }
+
+    /// Finds tags to advise. A number may be a reading that differs by chance, so it needs a name such as `id`, or to
+    /// tell all rows apart. Only if nothing else helps, it is enough that it tells most apart.
+    fn likely_tags(self, checked: &CheckedTables) -> Option<CheckedTables> {
+        let is_likely = |field: &FieldProfile, is_first: bool| match field.first_text {
+            Some(_) => {
+                field.could_be_tag() && (is_first || CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes)
+            }
+            None if field.is_named_as_id() => field.could_be_tag(),
+            None => field.has_few_values() && 4 * field.conflicts >= field.rows,
+        };
+        let tagged = self.add_tags(checked, &is_likely)?;
+        if tagged.overwrites.conflicts == 0 {
+            return Some(tagged);
+        }
+        let is_name = |field: &FieldProfile| field.first_text.is_some() || field.is_named_as_id();
+        let helps = checked.options.tags.is_empty() && 2 * tagged.overwrites.conflicts <= checked.overwrites.conflicts;
+        self.add_tags(checked, &|field, is_first| is_name(field) && is_likely(field, is_first))
+            .or(helps.then_some(tagged))
     }
 
     /// Makes tags of the fields that tell most rows apart, one by one, as long as that helps. `is_eligible` is also
@@ -195,36 +227,34 @@ impl ImportInputs<'_> {
         for _ in 0..TAGS_MAX {
             let CheckedTables { options, overwrites, .. } = best.as_ref().unwrap_or(start);
             let fields = overwrites.fields.iter().filter(|field| field.conflicts > 0);
-            // Of equally good fields, text comes before numbers, and then the first in the file.
-            let fields = fields.filter(|field| is_eligible(field, best.is_none())).rev();
-            let Some(field) = fields.max_by_key(|field| (field.conflicts, field.first_text.is_some())) else { break };
-            let mut options = options.clone();
-            options.inferred_tags.push((field.measurement.clone(), field.name.clone()));
-            match self.survey(&options) {
-                Ok(next) if next.overwrites.conflicts < overwrites.conflicts => best = Some(next),
-                _ => break,
-            }
+            let mut fields = Vec::from_iter(fields.filter(|field| is_eligible(field, best.is_none())));
+            let most = fields.iter().map(|field| field.conflicts).max().unwrap_or_default();
+            fields.sort_by_key(|field| Reverse(rank_as_tag(field, most)));
+            let next = fields.iter().take(CANDIDATES_MAX).find_map(|field| {
+                let mut options = options.clone();
+                options.inferred_tags.push((field.measurement.clone(), field.name.clone()));
+                self.survey(&options).ok().filter(|next| next.overwrites.conflicts < overwrites.conflicts)
+            });
+            let Some(next) = next else { break };
+            best = Some(next);
         }
         best
-    }
-}
-
-impl CheckedTables {
-    /// True if a good part of the first rows is refused, as with a wrong reading of their times. Uses up the readers.
-    pub(super) fn refuses_many_rows(mut self) -> bool {
-        let pieces = self.open.iter_mut().filter_map(|(_, reader)| reader.next_piece().ok().flatten());
-        let (bad, all) = pieces.fold((0, 0), |(bad, all), piece| {
-            let for_cells = piece.bad_cells.iter().filter(|(line, _)| line.is_none()).count();
-            let refused = piece.section.verdicts.iter().filter(|(_, row)| row.is_err()).count();
-            (bad + refused.saturating_sub(for_cells), all + piece.section.verdicts.len())
-        });
-        4 * bad > all
     }
 }
 
 impl From<CliError> for ImportRefusal {
     fn from(error: CliError) -> Self {
         Self { error, choices: Vec::new(), overwrites: None }
+    }
+}
+
+/// Rates a field as a tag, where the best one differs in `most` colliding rows. Of those that come near, text is first,
+/// then a number that is named as an id, then the number with the fewest values.
+fn rank_as_tag(field: &FieldProfile, most: u64) -> impl Ord {
+    let is_near = 4 * field.conflicts >= 3 * most;
+    match field.first_text {
+        Some(_) => (is_near || field.conflicts >= field.changes, field.conflicts, false, Reverse(0)),
+        None => (is_near || field.is_named_as_id(), 0, field.is_named_as_id(), Reverse(field.distinct_values())),
     }
 }
 

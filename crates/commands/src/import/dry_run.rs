@@ -9,16 +9,17 @@ use std::sync::Arc;
 
 use meridian_client::PackedRow;
 use meridian_env::{Class, Env};
-use meridian_proto::v1;
 use meridian_tabular::TableSchema;
-use meridian_types::{Code, Failure, FieldType, Timestamp};
+use meridian_types::{Code, Failure};
 use serde::Serialize;
 
 use self::preview::FilePreview;
+use super::destination::{ALL_TIMES, accepted_times, time_conflict, type_conflict};
 use super::findings::TableFindings;
 use super::overwrites::OverwriteReport;
 use super::plan::{self, ImportPlan};
 use super::reader::{ImportReader, OpenInput};
+use super::replacements::TextSample;
 use super::routes::RouteRecord;
 use super::{ImportArgs, policies};
 use crate::db;
@@ -55,6 +56,8 @@ struct DryRunReport {
     /// The times that each known destination takes.
     #[serde(skip)]
     accepted_times: BTreeMap<Option<Arc<str>>, RangeInclusive<i64>>,
+    #[serde(skip)]
+    texts: TextSample,
 }
 
 /// Runs the command. Bad lines give the exit code that the import would have.
@@ -64,12 +67,16 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
     let stored = report.ask(server, &plan, args.db.as_deref()).await?;
     let routes = plan.routing.describe();
     let env = server.env.clone();
-    let report = meridian_env::run(&*server.env.work, Class::Scan, move || report.read(&env, plan, &stored)).await?;
+    let mut report =
+        meridian_env::run(&*server.env.work, Class::Scan, move || report.read(&env, plan, &stored)).await?;
     if args.json { args.print_json("preview", &report) } else { output::print(report.text(&routes)) }?;
     if let Some(refusal) = report.refusal {
         return Err(refusal);
     }
     output::say(&report.overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
+    if let Some(database) = &args.db {
+        std::mem::take(&mut report.texts).warn(server, database).await;
+    }
     let code = if report.refused < report.lines { Code::PartlyRefused } else { Code::BadRequest };
     let message = format!("{} of {} would be rejected", counted(report.refused, "line"), report.lines);
     let error = CliError::with_help(Failure::new(code, message), "fix the listed lines, or the flags");
@@ -97,12 +104,10 @@ impl DryRunReport {
             stored.extend(plan::stored_tables(server, name).await?.map(|tables| (key.clone(), tables)));
         }
         // A token that may only write gets no list.
-        if let Ok((databases, policies)) = db::policies(server).await {
+        if let Ok(catalogue) = db::policies(server).await {
             let now = server.env.clock.wall().nanos();
-            for (key, name) in &destinations {
-                let database = databases.iter().find(|database| policies.find(name) == Ok(&database.name));
-                self.accepted_times.extend(database.map(|database| (key.clone(), accepted_times(database, now))));
-            }
+            let times = destinations.iter().map(|(key, name)| (key.clone(), accepted_times(&catalogue, name, now)));
+            self.accepted_times.extend(times);
         }
         self.types_checked = stored.len() == destinations.len();
         Ok(stored)
@@ -110,8 +115,9 @@ impl DryRunReport {
 
     /// Reads all files. Blocks.
     fn read(mut self, env: &Env, mut plan: ImportPlan, stored: &StoredTables) -> Result<Self, CliError> {
-        match plan.check_tables(env, stored.get(&None).cloned().unwrap_or_default()) {
-            Ok(()) => self.overwrites = plan.tables.overwrites.report(&plan.names),
+        let times = self.accepted_times.get(&None).unwrap_or(&ALL_TIMES);
+        match plan.check_tables(env, stored.get(&None).cloned().unwrap_or_default(), times) {
+            Ok(texts) => (self.texts, self.overwrites) = (texts, plan.tables.overwrites.report(&plan.names)),
             Err((refusal, Some(overwrites))) => (self.refusal, self.overwrites) = (Some(refusal), Some(*overwrites)),
             Err((refusal, None)) => return Err(refusal),
         }
@@ -128,7 +134,7 @@ impl DryRunReport {
             }
             for section in sections {
                 let tables = stored.get(&section.database).map_or(&[][..], |tables| tables);
-                let times = self.accepted_times.get(&section.database).cloned().unwrap_or(i64::MIN..=i64::MAX);
+                let times = self.accepted_times.get(&section.database).cloned().unwrap_or(ALL_TIMES);
                 let conflict = |row: &PackedRow| type_conflict(row, tables).or_else(|| time_conflict(row, &times));
                 for (position, row) in section.verdicts {
                     self.lines += 1;
@@ -179,31 +185,4 @@ impl DryRunReport {
             + &self.findings.text("would be rejected")
             + "dry run: nothing was written\n"
     }
-}
-
-fn accepted_times(database: &v1::Database, now: i64) -> RangeInclusive<i64> {
-    let retained = if database.retention > 0 { now.saturating_sub(database.retention) } else { i64::MIN };
-    retained.max(database.kept_from.unwrap_or(i64::MIN))..=now.saturating_add(database.future)
-}
-
-/// Describes a time that the database would reject.
-fn time_conflict(row: &PackedRow, accepted: &RangeInclusive<i64>) -> Option<String> {
-    let nanos = row.time.filter(|time| !accepted.contains(time))?;
-    let [time, first, last] =
-        [nanos, *accepted.start(), *accepted.end()].map(|nanos| Timestamp::default().saturating_add(nanos));
-    Some(match nanos < *accepted.start() {
-        true => format!("{time} is too old: the retention of the database keeps nothing before {first}"),
-        false => format!("{time} is too far in the future: the database takes times up to {last}"),
-    })
-}
-
-/// Describes the first field of a row that the database has with another type. A field of floats takes integers.
-fn type_conflict(row: &PackedRow, tables: &[TableSchema]) -> Option<String> {
-    let fields = &tables[tables.binary_search_by(|table| (*table.measurement).cmp(row.measurement())).ok()?].fields;
-    row.fields().find_map(|(name, value)| {
-        let stored = fields[fields.binary_search_by(|field| (*field.0).cmp(name)).ok()?].1;
-        let given = value.field_type();
-        let fits = given == stored || matches!((given, stored), (FieldType::I64 | FieldType::U64, FieldType::F64));
-        (!fits).then(|| format!("field {name:?} has the type {stored} in the database, not {given}"))
-    })
 }

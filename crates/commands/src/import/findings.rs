@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use meridian_tabular::{BadCell, ColumnMapping};
+use meridian_tabular::{BadCell, ColumnMapping, ImportOptions};
 use meridian_types::{Code, Failure};
 use serde::Serialize;
 
 use super::advice::quoted;
+use super::destination::type_change_note;
 use crate::failure::CliError;
 use crate::terminal::output::counted;
 use crate::write::{FileLine, REFUSED_NAMED_MAX, RefusedLine};
@@ -40,8 +41,8 @@ impl TableFindings {
         }
     }
 
-    pub(super) fn add_table(&mut self, mapping: &ColumnMapping) {
-        mapping.notes.iter().for_each(|note| self.note(note));
+    pub(super) fn add_table(&mut self, mapping: &ColumnMapping, options: &ImportOptions) {
+        type_change_note(mapping, options).iter().chain(&mapping.notes).for_each(|note| self.note(note));
         let is_new = |name: &String| self.measurements.len() <= SHOWN_MAX && !self.measurements.contains(name);
         let measurement = mapping.measurement.clone().filter(is_new);
         self.measurements.extend(measurement);

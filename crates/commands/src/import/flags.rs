@@ -53,7 +53,7 @@ pub(super) struct ColumnArgs {
     /// Allow rows to overwrite each other (the last one wins), and do not infer tags
     #[arg(long)]
     allow_overwrites: bool,
-    /// Sheet of a workbook, by name or number [default: the first one that has cells]
+    /// Sheet of a workbook, by name or number, or table of a JSON document [default: the first sheet with cells]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
     /// Only this file of a ZIP archive
@@ -68,7 +68,7 @@ struct TypedColumns(Vec<(String, FieldType)>);
 /// Place and spelling of times.
 #[derive(Debug, clap::Args)]
 pub(super) struct TimeArgs {
-    /// Column of the time, or several: date,hour or year,month,day
+    /// Column of the time, or several: date,hour or year,month,day; date,header if each hour has a column
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     time_column: Vec<String>,
     /// Time format as for strptime, such as '%d.%m.%Y %H:%M', or `excel` for the day numbers of a spreadsheet

@@ -22,6 +22,8 @@ const BUFFER_BYTES: usize = 4 << 10;
 const VALUES_MAX: usize = 10_000;
 /// Most distinct values that are held for all fields together.
 const HELD_VALUES_MAX: usize = 200_000;
+/// Most series that are remembered as counted.
+const RECENT_SERIES_MAX: usize = 200_000;
 
 /// The points of all rows so far.
 pub(super) struct OverwriteSearch<'a> {
@@ -32,9 +34,11 @@ pub(super) struct OverwriteSearch<'a> {
     indexes: Map<u64, u32>,
     fields: Vec<FieldProfile>,
     held_values: usize,
+    recent_series: Set<u64>,
 }
 
-/// Rows in their order: series, time, position and number of fields, then the index and the value of each field.
+/// Rows in their order: series, time, position and number of fields, then the index and the value of each field. A
+/// row without fields announces a series, at a time that no row has.
 #[derive(Default)]
 struct Partition {
     /// Offsets and lengths in the spool.
@@ -62,6 +66,9 @@ pub(super) struct FieldProfile {
 /// The result of a search.
 #[derive(Default, Debug)]
 pub(super) struct Overwrites {
+    /// Distinct pairs of a series and a time.
+    pub(super) distinct_rows: u64,
+    pub(super) series: u64,
     /// Values that a later row replaces, be it by the same one.
     pub(super) points: u64,
     /// Rows that do so.
@@ -98,19 +105,37 @@ pub(super) struct OverwriteReport {
 impl<'a> OverwriteSearch<'a> {
     pub(super) fn new(env: &'a Env) -> Self {
         let partitions = std::iter::repeat_with(Partition::default).take(PARTITIONS).collect();
-        Self { env, partitions, spool: None, indexes: Map::default(), fields: Vec::new(), held_values: 0 }
+        Self {
+            env,
+            partitions,
+            spool: None,
+            indexes: Map::default(),
+            fields: Vec::new(),
+            held_values: 0,
+            recent_series: Set::default(),
+        }
     }
 
     /// Adds the next row.
     pub(super) fn observe(&mut self, position: usize, row: &PackedRow) -> Result<(), CliError> {
-        let time = row.time.unwrap_or_default();
+        if self.recent_series.len() == RECENT_SERIES_MAX {
+            self.recent_series.clear();
+        }
+        if self.recent_series.insert(row.series_hash()) {
+            self.append(position, row, i64::MIN, 0)?;
+        }
+        self.append(position, row, row.time.unwrap_or_default(), row.fields().count())
+    }
+
+    /// Adds a row with its first `fields` to its partition.
+    fn append(&mut self, position: usize, row: &PackedRow, time: i64, fields: usize) -> Result<(), CliError> {
         let at = row_points(row.series_hash(), time, []).0 as usize % PARTITIONS;
         let mut buffer = std::mem::take(&mut self.partitions[at].buffer);
         buffer.put_u64_le(row.series_hash());
         buffer.put_i64_le(time);
         buffer.put_u64_le(position as u64);
-        buffer.put_u32_le(row.fields().count() as u32);
-        for (name, value) in row.fields() {
+        buffer.put_u32_le(fields as u32);
+        for (name, value) in row.fields().take(fields) {
             let index = self.index_of(row.measurement(), name, value);
             buffer.put_u32_le(index);
             buffer.put_u64_le(self.fields[index as usize].observe(value, &mut self.held_values));
@@ -165,6 +190,18 @@ impl FieldProfile {
         self.values.is_some()
     }
 
+    /// Returns the number of distinct values, which is the greatest possible if they are too many for a tag.
+    pub(super) fn distinct_values(&self) -> usize {
+        self.values.as_ref().map_or(usize::MAX, Set::len)
+    }
+
+    /// True for a name such as `driver_id`, `DriverID` or `station`.
+    pub(super) fn is_named_as_id(&self) -> bool {
+        const WORDS: [&str; 9] = ["id", "no", "nr", "code", "serial", "station", "sensor", "device", "channel"];
+        let last = self.name.rsplit(|character: char| !character.is_alphanumeric()).next().unwrap_or_default();
+        WORDS.iter().any(|word| last.eq_ignore_ascii_case(word)) || last.ends_with("Id") || last.ends_with("ID")
+    }
+
     /// True if the field has few values, as a tag would.
     pub(super) fn has_few_values(&self) -> bool {
         /// So many values are few, however short the table is.
@@ -217,7 +254,11 @@ impl Overwrites {
         while rows.has_remaining() {
             let (series, time, later) = (rows.get_u64_le(), rows.get_i64_le(), rows.get_u64_le() as usize);
             let mut collision = None;
-            for _ in 0..rows.get_u32_le() {
+            let fields = rows.get_u32_le();
+            // No field has this index, so it stands for the row.
+            let is_new = points.insert((series, time, u32::MAX), (0, later)).is_none();
+            *(if fields == 0 { &mut self.series } else { &mut self.distinct_rows }) += u64::from(is_new);
+            for _ in 0..fields {
                 let (field, value) = (rows.get_u32_le(), rows.get_u64_le());
                 if let Some((old, earlier)) = points.insert((series, time, field), (value, later)) {
                     self.points += 1;
@@ -286,6 +327,7 @@ mod tests {
     fn rows_that_change_a_value_are_told_from_duplicates() {
         let found = searched(10, &[("device", "a"), ("device", "a"), ("device", "c")]);
         assert_eq!((found.points, found.conflicts, found.fields[0].changes), (20, 10, 1));
+        assert_eq!((found.distinct_rows, found.series), (10, 1));
         assert_eq!(
             found.report(&[]).unwrap().warning(),
             "warning: 20 rows overwrite an earlier row with the same tags and time: line 21 overwrites line 11"

@@ -1,5 +1,6 @@
 //! Settles the files, formats and destinations of an import. Changes nothing.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use meridian_types::{Code, Kind};
 use super::check::{CheckedTables, ImportInputs};
 use super::file::InputFile;
 use super::overwrites::OverwriteReport;
+use super::replacements::TextSample;
 use super::routes::ExportRouting;
 use super::survey::ExportSurvey;
 use super::{ImportArgs, advice, folder};
@@ -65,10 +67,16 @@ impl ImportPlan {
         })
     }
 
-    /// Reads all tables, and refuses them if something is in doubt. The database has the measurements `stored`. Blocks.
-    pub(super) fn check_tables(&mut self, env: &Env, stored: Arc<[TableSchema]>) -> Result<(), FailedCheck> {
+    /// Reads all tables, and refuses them if something is in doubt. The database has the measurements `stored`. Returns
+    /// texts to compare with their rows. Blocks.
+    pub(super) fn check_tables(
+        &mut self,
+        env: &Env,
+        stored: Arc<[TableSchema]>,
+        accepted_times: &RangeInclusive<i64>,
+    ) -> Result<TextSample, FailedCheck> {
         self.tables.options.stored = stored;
-        let inputs = ImportInputs { env, files: &self.files, names: &self.names };
+        let inputs = ImportInputs { env, files: &self.files, names: &self.names, accepted_times };
         self.tables = inputs.check(&self.tables.options).map_err(|mut refusal| {
             let arguments = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
             let overwrites = refusal.overwrites.take();
@@ -77,7 +85,7 @@ impl ImportPlan {
                 false => (advice::with_commands(inputs, &self.tables.options, refusal, &arguments), overwrites),
             }
         })?;
-        Ok(())
+        TextSample::take(inputs, &mut self.tables).map_err(|refusal| (refusal.error, None))
     }
 
     /// True if a file has columns, whose roles and types depend on those in the database.
@@ -100,10 +108,11 @@ fn inspect(
     Ok((files, survey))
 }
 
-/// Refuses `--sheet` without a workbook, and `--member` without a ZIP file.
+/// Refuses `--sheet` without a workbook or JSON, and `--member` without a ZIP file.
 fn check_containers(files: &[InputFile], options: &ImportOptions) -> Result<(), CliError> {
-    let message = if options.sheet.is_some() && files.iter().all(|file| file.format != FileFormat::Workbook) {
-        "--sheet is given, but no input is a workbook"
+    let has_sheets = |file: &InputFile| matches!(file.format, FileFormat::Workbook | FileFormat::JsonLines);
+    let message = if options.sheet.is_some() && !files.iter().any(has_sheets) {
+        "--sheet is given, but no input is a workbook or JSON"
     } else if options.member.is_some() && files.iter().all(|file| file.member.is_none()) {
         "--member is given, but no input is a ZIP archive"
     } else {

@@ -91,7 +91,7 @@ impl ImportReader {
                 TableReader::open(&*self.env.disk, &file, &self.plan.tables.options).map_err(|refusal| refusal.error)?
             }
         };
-        self.findings.lock().add_table(reader.mapping());
+        self.findings.lock().add_table(reader.mapping(), &self.plan.tables.options);
         Ok(OpenInput { index, name, format, meter: reader.meter(), reader: InputReader::Table(Box::new(reader)) })
     }
 }

@@ -1,0 +1,119 @@
+"""What an import says before it stores anything is what then happens."""
+
+import json
+import random
+import re
+from dataclasses import dataclass
+
+import pytest
+
+from files.importing import Importer
+
+
+@dataclass(frozen=True)
+class Advice:
+    """A command or flags that a refusal prints, and the line below them."""
+
+    words: str
+    outcome: str
+
+    def count(self, noun: str) -> int:
+        found = re.search(rf"([\d,]+) {noun}", self.outcome)
+        return int(found[1].replace(",", "")) if found else 0
+
+
+def advice_for(files: Importer, arguments: str) -> list[Advice]:
+    errors = files.load(arguments, code=3).stderr
+    return [Advice(*found) for found in re.findall(r"^  (\S.*)\n    (.*)$", errors, re.MULTILINE)]
+
+
+def doubtful_table(chance: random.Random) -> tuple[str, str, int]:
+    """Returns a table that is rejected, its flags, and the number of its rows. No two rows have the same value."""
+    times = chance.choice(
+        [
+            ["03/04/2025", "05/06/2025", "07/08/2025"],
+            ["2025-01-01", "2025-01-02", "2025-01-02", "2200-01-01"],
+            [f"2025-10-26 {clock}" for clock in ("01:30", "02:00", "02:30", "02:00", "02:30", "03:00")],
+            [f"2025-03-30 {clock}" for clock in ("01:00", "02:00", "03:00")],
+        ]
+    )
+    keys = [
+        (time, site, unit)
+        for site in "ab"[: chance.randint(1, 2)]
+        for unit in range(chance.randint(1, 3))
+        for time in times
+    ]
+    keys += chance.sample(keys, chance.choice([0, 0, 2]))
+    keys += [("2025-13-45", "a", 0)] * (len(keys) > 8 and chance.random() < 0.5)
+    if chance.random() < 0.3:
+        chance.shuffle(keys)
+    rows = "".join(f"{time},{site},{unit},{number}.5\n" for number, (time, site, unit) in enumerate(keys))
+    return "time,site,unit_id,v\n" + rows, "--time-zone Europe/Berlin" * ("03-30" in times[0]), len(keys)
+
+
+@pytest.mark.parametrize("seed", range(24))
+def test_advice_stores_what_it_says(files, seed):
+    text, flags, rows = doubtful_table(random.Random(seed))
+    arguments = f"{files.save('m.csv', text)} {flags}"
+    advice = advice_for(files, arguments)
+    assert advice
+    if advice[0].words.startswith("meridian"):
+        assert advice[0].count("overwritten") + advice[0].count("skipped") == 0
+    for number, one in enumerate(advice):
+        db = f"{files.db}_{number}"
+        is_command = one.words.startswith("meridian")
+        command = one.words if is_command else f"meridian import {arguments} --db {files.db} {one.words}"
+        files.shell(command.replace(files.db, db), code=9 if one.count("rejected") else 0)
+        stored = files.rows(db=db)
+        tags = json.loads(files.shell(f"meridian schema --db {db} --json").stdout)["tags"]
+        series = {tuple(row.get(tag) for tag in tags) for row in stored}
+        assert (len(stored), len(series)) == (one.count("rows? in"), one.count("series, and")), one
+        assert rows - len(stored) == sum(one.count(loss) for loss in ("overwritten", "skipped", "rejected")), one
+
+
+def test_a_loss_of_series_is_named_and_is_no_ready_command(files):
+    rows = "".join(f"{probe};2025-01-13 10:00:00;{v}\n" for probe in "abcd" for v in range(5))
+    assert advice_for(files, files.save("m.csv", "Series;Time;Value\n" + rows)) == [
+        Advice("--tags Series --allow-overwrites", "stores 4 rows in 4 series, and loses 16 overwritten rows"),
+        Advice("--allow-overwrites", "stores 1 row in 1 series, and loses 3 series and 19 overwritten rows"),
+    ]
+
+
+@pytest.mark.parametrize("name", ["driver_id", "driver"])
+def test_the_number_with_fewer_values_is_the_tag(files, name):
+    rows = "".join(f"2025-01-{day:02},{(day + 3 * key) % 17},{key}\n" for key in range(3) for day in range(1, 29))
+    first, _ = advice_for(files, files.save("m.csv", f"time,trips,{name}\n" + rows))
+    assert first.words.endswith(f"--tags {name}")
+    assert first.outcome == "stores 84 rows in 3 series, and loses nothing"
+
+
+def test_stored_rows_with_other_text_get_a_warning(files):
+    files.load(files.save("m.csv", "time,hall,site,v\n2025-01-13,h,a,1\n2025-01-14,h,a,1\n") + " --tags hall")
+    assert "warning" not in files.load("m.csv").stderr
+    files.save("m.csv", "time,hall,site,v\n2025-01-13,h,b,2\n2025-01-14,other,b,2\n")
+    for flags in ("--dry-run", ""):
+        warning = files.load(f"m.csv {flags}").stderr
+        assert 'at least 1 stored row of "m" with other text: "site" is "a" at 2025-01-13' in warning
+        assert "--tags site" in warning
+
+
+def test_a_field_gets_another_type_as_the_note_says(files):
+    files.load(files.save("m.json", '{"time":"2025-01-13T00:00:00Z","value":"12"}'))
+    assert 'DROP MEASUREMENT "m"' in files.load("m.json --types value=float", code=3).stderr
+    files.shell(f"meridian export --db {files.db} --measurement m --format csv --file m.csv")
+    files.shell(f"""meridian query --influxql 'DROP MEASUREMENT "m"' --db {files.db}""")
+    files.load("m.csv --types value=float")
+    assert files.column("value") == [12]
+
+
+def test_a_dry_run_rejects_the_future_in_a_new_database(files):
+    files.save("m.csv", "time,v\n2025-01-01,1\n2200-01-01,2\n")
+    assert "1 line would be rejected" in files.load("m.csv --dry-run", code=9).stdout
+    assert "1 line rejected" in files.load("m.csv", code=9).stdout
+
+
+def test_a_column_for_each_year_becomes_rows(files):
+    files.save("m.csv", "country,2001,2002,2003\na,1,2,3\nb,4,,6\n")
+    assert "5 points stored" in files.load("m.csv --batch-lines 2").stdout
+    stored = sorted((row["country"], row["time"][:4], row["value"]) for row in files.rows())
+    assert stored == [("a", "2001", 1), ("a", "2002", 2), ("a", "2003", 3), ("b", "2001", 4), ("b", "2003", 6)]
