@@ -35,7 +35,9 @@ export function findings({ error, choices = [], outcomes = [], messages, preview
   });
   const allLoseRows = outcomes.length > 0 && outcomes.every((outcome) => outcome.gives_up_rows);
   const prompt = allLoseRows ? "No choice keeps every row. Correct the file, or accept a loss:" : "Choose one:";
-  const notes = [...new Set([...(counts?.notes ?? []), ...messages.map((text) => text.replace(/^note: /, ""))])];
+  const warnings = messages.filter((text) => text.startsWith("warning: "));
+  const remarks = messages.filter((text) => !warnings.includes(text)).map((text) => text.replace(/^note: /, ""));
+  const notes = [...new Set([...(counts?.notes ?? []), ...remarks])];
   /** @type {import("../cards.js").TableColumn<import("./upload.js").RejectedLine>[]} */
   const columns = [
     { title: "Line", cell: ({ file, line }) => `${line}${file ? ` of ${file}` : ""}` },
@@ -56,6 +58,7 @@ export function findings({ error, choices = [], outcomes = [], messages, preview
           element("small", {}, "Lines without a timestamp get the same time, so give each its own."),
         )
       : null,
+    ...warnings.map((text) => notice("warning", options.relabel(text.replace(/^warning: /, "")))),
     buttons.length > 0 && element("div", { class: "stack" }, element("div", {}, prompt), buttons),
     notes.length > 0 &&
       element("ul", { class: "import-notes muted" }, ...notes.map((note) => element("li", {}, options.relabel(note)))),
