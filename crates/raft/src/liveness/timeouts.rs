@@ -87,7 +87,7 @@ fn log_changes(reachability: &mut Reachability, peers: &Peers) {
     for (node, is_heard) in peers.reachable() {
         match reachability.observe(node, is_heard, now) {
             Some(ReachabilityChange::Silent) => {
-                tracing::warn!(%node, "a node does not answer; nothing more is said until it does")
+                tracing::warn!(%node, "a node does not answer; this is logged once for each outage")
             }
             Some(ReachabilityChange::Back(away)) => {
                 tracing::info!(%node, away_s = away.as_secs(), "a node answers again")
