@@ -74,6 +74,9 @@ def test_a_cover_sheet_leads_to_the_others_and_rows_keep_their_numbers(files):
     assert "line 3: field" in files.shell(command, code=9).stdout
     assert files.column("w") == [1, 2]
     files.load("m.xlsx --sheet 2 --null '?'")
+    beside = files.save("n.json", '[{"time": "2025-01-01", "v": 7}]')
+    files.load(f"m.xlsx {beside} --sheet 2 --null '?'")
+    assert files.column("v", "n") == [7]
     assert '"Load curve"' in files.load("m.xlsx --sheet 3", code=3).stderr
     assert "no input is a workbook" in files.load(f"{files.save('m.csv', TABLE)} --sheet 1", code=2).stderr
 

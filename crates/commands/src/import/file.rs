@@ -40,6 +40,8 @@ pub(super) struct InputFile {
     pub(super) has_directives: bool,
     /// True if a database has written the file, so that even times in 1970 are nanoseconds.
     pub(super) is_exported: bool,
+    /// True if `--sheet` is not for this file, but for the workbooks among the other inputs.
+    pub(super) ignores_sheet: bool,
     /// The path within its ZIP file.
     pub(super) member: Option<String>,
     /// The format of a file that cannot be imported.
@@ -136,6 +138,7 @@ impl InputFile {
             is_empty: head.is_empty(),
             is_data: given.is_some() || has_data_name || is_line_protocol || format == FileFormat::Parquet,
             has_directives,
+            ignores_sheet: false,
             is_exported: head.starts_with(b"# INFLUXDB EXPORT")
                 || measurement_folder(path).is_some_and(|at| env.disk.status(&at.with_file_name(SUCCESS_FILE)).is_ok()),
             member: None,

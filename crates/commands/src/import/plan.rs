@@ -100,7 +100,10 @@ fn inspect(
     format: Option<FileFormat>,
     options: &ImportOptions,
 ) -> Result<(Vec<InputFile>, ExportSurvey), CliError> {
-    let files = folder::find_files(env, paths, format, options)?;
+    let mut files = folder::find_files(env, paths, format, options)?;
+    if files.iter().any(|file| file.format == FileFormat::Workbook) {
+        files.iter_mut().for_each(|file| file.ignores_sheet = file.format != FileFormat::Workbook);
+    }
     let mut survey = ExportSurvey::default();
     for file in files.iter().filter(|file| file.has_directives) {
         survey.read(Source::of_file(file.open(&*env.disk)?), &file.name)?;

@@ -54,6 +54,7 @@ impl TableReader {
         let options = ImportOptions {
             default_measurement: measurement_by_name(&input.path),
             schema: exported_schema(disk, input)?,
+            sheet: options.sheet.clone().filter(|_| !input.ignores_sheet),
             ..options.clone()
         };
         let meter = Meter::new(input.bytes);

@@ -161,7 +161,8 @@ pub(super) fn dates_among(labels: &[&str]) -> Vec<(usize, String)> {
     if are_years && dates.len() >= TIMES_MIN { dates } else { Vec::new() }
 }
 
-/// Returns the labels that are times of day, intervals, or the 24 hours as in `H1`. Returns none if they are few.
+/// Returns the labels that are times of day, intervals, the 24 hours as in `H1`, or the 48 half hours. Returns none if
+/// they are few.
 fn clocks_among(labels: &[&str]) -> Vec<(usize, String)> {
     let starts = labels.iter().map(|label| label.split(['-', '–']).next().unwrap_or(label).trim()).enumerate();
     let clocks = Vec::from_iter(starts.filter(|(_, start)| is_clock(start)).map(|(at, start)| (at, start.to_owned())));
@@ -170,9 +171,16 @@ fn clocks_among(labels: &[&str]) -> Vec<(usize, String)> {
     }
     let hours = Vec::from_iter(labels.iter().enumerate().filter_map(|(at, label)| {
         let label = label.to_ascii_lowercase();
-        let number = ["hour", "hr", "he", "h"].iter().find_map(|word| label.strip_prefix(word)).unwrap_or(&label);
+        let number = ["hour", "period", "hr", "he", "hh", "h"]
+            .iter()
+            .find_map(|word| label.strip_prefix(word))
+            .unwrap_or(&label);
         Some((at, number.trim_start_matches([' ', '_']).parse::<u8>().ok()?))
     }));
-    let is_day = [0..24, 1..25].into_iter().any(|day| day.eq(hours.iter().map(|hour| hour.1)));
-    hours.into_iter().filter(|_| is_day).map(|(at, hour)| (at, format!("{hour:02}:00"))).collect()
+    let mut days = [(0..24, 60), (1..25, 60), (0..48, 30), (1..49, 30)].into_iter();
+    let Some((_, minutes)) = days.find(|day| day.0.clone().eq(hours.iter().map(|hour| hour.1))) else {
+        return Vec::new();
+    };
+    let clock = |minutes: u32| format!("{:02}:{:02}", minutes / 60, minutes % 60);
+    hours.into_iter().map(|(at, number)| (at, clock(minutes * u32::from(number)))).collect()
 }
