@@ -1,7 +1,7 @@
 // Writes counts, sizes, times and durations for people.
 
-const COUNT = new Intl.NumberFormat("en");
-const RATE = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const COUNT = new Intl.NumberFormat("en", { signDisplay: "negative" });
+const RATE = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3, signDisplay: "negative" });
 const SIZE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /**

@@ -128,9 +128,9 @@ fn added(samples: &[&v1::LoadSample], buckets: fn(&v1::LoadSample) -> &[u64]) ->
     sums
 }
 
-/// Keeps the answer short.
+/// Keeps the answer short. Adding zero removes the sign of `-0.0`, which is the sum of no floats.
 fn rounded(value: f64) -> f64 {
-    (value * 1e5).round() / 1e5
+    (value * 1e5).round() / 1e5 + 0.0
 }
 
 #[cfg(test)]
@@ -155,6 +155,7 @@ mod tests {
         let overview = LoadOverview::new(Timestamp::default().saturating_add(4_001_000_000_000), routers, nodes);
         assert_eq!(overview.points_per_second[718..], [None, Some(70.0)]);
         assert_eq!(overview.points_per_second.iter().flatten().count(), 1);
+        assert_eq!(overview.queries_per_second[719].map(f64::is_sign_positive), Some(true));
         assert_eq!((overview.write_p50_seconds[719], overview.write_p99_seconds[719]), (Some(0.00017), Some(0.00075)));
         assert_eq!((overview.routers, overview.unanswered), (2, vec!["n2".to_owned()]));
     }

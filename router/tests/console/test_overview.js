@@ -19,6 +19,7 @@ function total(load, name) {
 test("the charts have the points, queries and errors that were sent", async () => {
   // The first sample covers less than a step.
   await until(async () => (await overview()).points_per_second.some((rate) => rate !== null));
+  assert.ok(!(await overview()).queries_per_second.some((rate) => Object.is(rate, -0)));
   await harness.write("a", Array.from({ length: 1000 }, (_, n) => `m,n=${n} v=1`).join("\n"));
   await harness.influxql("SELECT count(v) FROM m", "a");
   for (let sent = 0; sent < 10; sent++) await harness.fetch("write?db=a", { method: "POST", body: "m v=" });
