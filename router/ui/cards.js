@@ -7,7 +7,11 @@ import { formatCount } from "./format.js";
 
 /**
  * @template Row
- * @typedef {{title: string, kind?: "number" | "wrap" | "prose" | "actions", cell: (row: Row) => Child | Child[]}} TableColumn
+ * @typedef {object} TableColumn
+ * @property {string} title
+ * @property {"number" | "wrap" | "prose" | "actions" | "bar"} [kind]
+ * @property {(row: Row) => Child | Child[]} cell
+ * @property {(row: Row) => import("./sorting.js").SortValue} [sortBy]
  */
 
 const PAGE_ROWS = 50;
@@ -43,15 +47,29 @@ export function card(title, remark, content, footer) {
  * @param {TableColumn<Row>[]} columns
  * @param {Row[]} rows
  * @param {(row: Row) => string} keyOf Identifies a row across refreshes.
+ * @param {import("./sorting.js").TableOrder} [order] Lets the user sort by the columns that have `sortBy`.
  * @returns {HTMLElement}
  */
-export function table(columns, rows, keyOf) {
-  const titles = columns.map(({ title, kind }) => element("th", { scope: "col", class: kind }, title));
-  const body = rows.map((row) => {
+export function table(columns, rows, keyOf, order) {
+  const titles = columns.map(({ title, kind, sortBy }) =>
+    order && sortBy ? order.heading(title, kind) : element("th", { scope: "col", class: kind }, title),
+  );
+  const body = (order ? inOrder(columns, rows, order) : rows).map((row) => {
     const cells = columns.map(({ kind, cell }) => element("td", { class: kind }, cell(row)));
     return element("tr", { "data-key": keyOf(row) }, cells);
   });
   return element("table", {}, element("thead", {}, element("tr", {}, titles)), element("tbody", {}, body));
+}
+
+/**
+ * @template Row
+ * @param {TableColumn<Row>[]} columns
+ * @param {Row[]} rows
+ * @param {import("./sorting.js").TableOrder} order
+ * @returns {Row[]}
+ */
+export function inOrder(columns, rows, order) {
+  return order.sorted(rows, columns.find(({ title }) => title === order.column)?.sortBy);
 }
 
 /**

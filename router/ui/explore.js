@@ -2,9 +2,10 @@
 
 import { messageOf } from "./api.js";
 import { confirmAction } from "./dialogs.js";
-import { element } from "./dom.js";
+import { element, notice } from "./dom.js";
 import { suggest } from "./explore/completion.js";
 import { EditorList } from "./explore/editor_list.js";
+import { guessLanguage } from "./explore/guess_language.js";
 import { LANGUAGES } from "./explore/languages.js";
 import { QueryLibrary } from "./explore/library.js";
 import { formatLink, isSameQuery, parseLink, queriesOf, withQueries } from "./explore/link.js";
@@ -19,6 +20,9 @@ import { readStored, store } from "./storage.js";
 
 /** @import { SchemaColumn } from "./explore/languages.js" */
 /** @import { ExploreState } from "./explore/link.js" */
+
+/** The width up to which the result is below the side bar and the editor, as in explore.css. */
+const NARROW = "(max-width: 860px)";
 
 /**
  * A link without parameters opens the view that this tab had last. That view also gets back the text that has not run.
@@ -60,6 +64,8 @@ class ExplorePage {
   /** @type {{column: SchemaColumn, q: string} | null} The last query that a click in the tree wrote. */
   #generated = null;
   #refreshTimer = 0;
+  /** True from a link or a click in the tree until its result, which a phone must scroll to. */
+  #scrollsToResult = false;
   #schema;
   #tree;
   #library;
@@ -113,6 +119,7 @@ class ExplorePage {
     this.#show(state, drafts);
     if (problems.length > 0) return this.#showMessage("", `This link is broken. ${problems.join(" ")}`);
     if (keepsResult) return this.#scheduleRefresh();
+    this.#scrollsToResult = state.q !== "";
     this.#startTask(async (signal) => {
       const [db = ""] = state.db ? [state.db] : await this.#schema.databases();
       signal.throwIfAborted();
@@ -165,6 +172,7 @@ class ExplorePage {
       const q = LANGUAGES[lang].columnQuery(column, isNumeric ? await this.#schema.groupingTag(column) : undefined);
       signal.throwIfAborted();
       this.#generated = { column, q };
+      this.#scrollsToResult = true;
       // With several editors, a click fills the last one.
       const isKept = isNumeric && lang === this.#state.lang && column.database === this.#state.db;
       const queries = withQueries([...(isKept ? this.#editors.texts.slice(0, -1) : []), q]);
@@ -198,7 +206,7 @@ class ExplorePage {
       this.#task.isChange = true;
       const result = await fetchAll([{ ...query, path }], signal);
       for (const [typed, offset] of result.errorsAt) this.#editors.markError(typed, offset);
-      this.#finish({ ...result, empty: placeholder("Done.") });
+      this.#finish({ ...result, remedy: this.#languageOffer(result.error), empty: placeholder("Done.") });
       this.#refreshSchema();
     });
   }
@@ -220,9 +228,16 @@ class ExplorePage {
       if (!isRefresh || this.#state.from === ALL_TIME) this.#toolbar.showRange(range);
       const result = await fetchAll(queries, signal);
       for (const [typed, offset] of isRefresh ? [] : result.errorsAt) this.#editors.markError(typed, offset);
-      if (queries.every(({ usesRange }) => usesRange))
-        this.#finish({ ...result, range, empty: this.#emptyRangeMessage() });
-      else this.#finish({ ...result, empty: placeholder("No data. The query returned no rows.") });
+      const usesRange = queries.every((query) => query.usesRange);
+      this.#finish({
+        ...result,
+        range: usesRange ? range : undefined,
+        stepMs: queries.every((query) => query.usesStep) ? range.windowMs : undefined,
+        expression: this.#state.lang === "promql" ? queriesOf(this.#state).join("; ") : undefined,
+        isListing: /^\s*show\b/i.test(this.#state.q),
+        remedy: this.#languageOffer(result.error),
+        empty: usesRange ? this.#emptyRangeMessage() : placeholder("No data. The query returned no rows."),
+      });
       this.#scheduleRefresh();
     }, isRefresh);
   }
@@ -233,6 +248,22 @@ class ExplorePage {
     if (!this.#state.refresh || !this.#task.controller.signal.aborted) return;
     const refresh = () => (document.hidden || this.#panel.isInUse ? this.#scheduleRefresh() : this.#run(true));
     this.#refreshTimer = window.setTimeout(refresh, parseDuration(this.#state.refresh));
+  }
+
+  /**
+   * @param {string} error
+   * @returns {HTMLElement | undefined} A way to the language that all the queries seem to be in, if they have failed.
+   */
+  #languageOffer(error) {
+    const [lang, ...others] = new Set(queriesOf(this.#state).map((q) => guessLanguage(q, this.#state.lang)));
+    if (!error || others.length > 0 || lang === this.#state.lang) return undefined;
+    const onclick = () => {
+      this.#navigate({ lang }, this.#editors.texts);
+      this.#runButton.focus();
+      this.#submit();
+    };
+    const { TITLE } = LANGUAGES[lang];
+    return notice("", `This looks like ${TITLE}. `, element("button", { onclick }, `Run as ${TITLE}`));
   }
 
   /** @returns {HTMLElement} */
@@ -314,6 +345,8 @@ class ExplorePage {
     if (document.activeElement === this.#cancelButton) this.#runButton.focus();
     this.#cancelButton.hidden = true;
     this.#panel.show(result);
+    if (this.#scrollsToResult && matchMedia(NARROW).matches) this.#panel.root.scrollIntoView();
+    this.#scrollsToResult = false;
     this.#task.controller.abort();
   }
 }

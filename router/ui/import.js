@@ -1,17 +1,19 @@
 // The Import page: takes a file or pasted text, previews it with the checks of `meridian import`, and imports it.
 
-import { influxql, isOutcomeUnknown, messageOf } from "./api.js";
+import { influxql, isOutcomeUnknown, messageOf, requestJson } from "./api.js";
 import { pageHeading } from "./cards.js";
 import { element, notice, update } from "./dom.js";
-import { columnQuery, quote } from "./explore/influxql.js";
+import { quote } from "./explore/influxql.js";
 import { formatLink } from "./explore/link.js";
 import { NUMERIC_TYPES } from "./explore/result.js";
 import { SchemaCache } from "./explore/schema.js";
+import { columnQuery } from "./explore/sql.js";
 import { ALL_TIME } from "./explore/time.js";
 import { counted, formatSize } from "./format.js";
 import { ImportOptions } from "./import/options.js";
 import { findings, previewCard } from "./import/report.js";
 import { FILE_BYTES_MAX, PARTLY_REJECTED, upload } from "./import/upload.js";
+import { currentToken } from "./session.js";
 
 /** @import { FilePreview, ImportReport } from "./import/upload.js" */
 
@@ -90,8 +92,13 @@ class ImportPage {
   constructor(root, signal) {
     this.#schema = new SchemaCache(signal);
     // A token that may only write can still type a name.
-    this.#databases = this.#schema.databases().catch(() => /** @type {string[]} */ ([]));
-    this.#databases.then((names) => this.#options.offerDatabases(names, names[0] ?? NEW_DATABASE));
+    this.#databases = this.#schema
+      .databases()
+      .catch(() => /** @type {string[]} */ ([]))
+      .then(async (names) => {
+        this.#options.offerDatabases(names, await proposedDatabase(names, signal));
+        return names;
+      });
     signal.addEventListener("abort", () => this.#isImporting || this.#task.abort());
     addEventListener("beforeunload", (event) => this.#isImporting && event.preventDefault(), { signal });
     const zone = element(
@@ -251,7 +258,7 @@ class ImportPage {
       fields.sort((a, b) => order.indexOf(a.name) - order.indexOf(b.name));
       const numeric = fields.find(({ type }) => NUMERIC_TYPES.includes(type));
       const q = columnQuery(numeric ?? fields[0], numeric && (await this.#schema.groupingTag(numeric)));
-      const href = formatLink({ db: database, lang: "influxql", q, view: numeric ? "chart" : "table", from: ALL_TIME });
+      const href = formatLink({ db: database, lang: "sql", q, view: numeric ? "chart" : "table", from: ALL_TIME });
       return element("a", { href }, numeric ? "Show chart" : "Show rows");
     } catch {
       return null;
@@ -279,6 +286,21 @@ class ImportPage {
     this.#isImporting = this.#settings.disabled = this.#previews.inert = isImporting;
     this.#cancel.hidden = !isImporting;
   }
+}
+
+/**
+ * A file stays apart from existing data, unless the token has one database and may not create another.
+ * @param {string[]} names
+ * @param {AbortSignal} signal
+ * @returns {Promise<string>}
+ */
+async function proposedDatabase(names, signal) {
+  if (!currentToken() || names.length !== 1) return NEW_DATABASE;
+  // Only admins may list tokens, and create databases.
+  return requestJson("api/tokens", { signal }).then(
+    () => NEW_DATABASE,
+    () => names[0],
+  );
 }
 
 /**

@@ -44,7 +44,7 @@ async function jobCards(page, signal) {
       { title: "Statement", kind: "prose", cell: ({ description }) => element("code", {}, description) },
       { title: "Actions", kind: "actions", cell: (job) => rowButton("Drop", job.name, () => dropQuery(page, job)) },
     ]),
-    jobCard("Tasks", jobs.tasks, "influx task create", [
+    jobCard("Tasks", jobs.tasks, "POST /api/v2/tasks", [
       { title: "Schedule", cell: ({ description }) => description },
       { title: "Actions", kind: "actions", cell: (job) => taskButtons(page, job) },
     ]),

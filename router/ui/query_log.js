@@ -8,6 +8,7 @@ import { formatLink } from "./explore/link.js";
 import { counted, formatCount, formatLatency, formatSecond, formatSize } from "./format.js";
 import { segments } from "./forms.js";
 import { failureNotice } from "./management.js";
+import { TableOrder } from "./sorting.js";
 
 /**
  * @typedef {Record<"time" | "language" | "text" | "outcome" | "router", string>
@@ -17,15 +18,30 @@ import { failureNotice } from "./management.js";
 
 /** @type {Record<string, import("./dom.js").Tone>} */
 const TONES = { ok: "good", cancelled: "warning" };
+/** @type {Record<string, string>} The names of other errors read well as words. */
+const OUTCOMES = {
+  BadQuery: "invalid query",
+  NoDatabase: "unknown database",
+  NoMeasurement: "unknown name",
+  OverLimit: "over a limit",
+  Unknown: "outcome unknown",
+};
 
 /** @type {import("./cards.js").TableColumn<LoggedQuery>[]} */
 const COLUMNS = [
-  { title: "Started (UTC)", cell: ({ time }) => formatSecond(time) },
+  { title: "Started (UTC)", cell: ({ time }) => formatSecond(time), sortBy: ({ time }) => time },
   {
     title: "Outcome",
-    cell: ({ outcome }) => badge(TONES[outcome] ?? "danger", outcome),
+    cell: ({ outcome }) =>
+      badge(TONES[outcome] ?? "danger", OUTCOMES[outcome] ?? outcome.replace(/\B[A-Z]/g, " $&").toLowerCase()),
+    sortBy: ({ outcome }) => outcome,
   },
-  { title: "Duration", kind: "number", cell: (query) => formatLatency(query.duration_ms) },
+  {
+    title: "Duration",
+    kind: "number",
+    cell: (query) => formatLatency(query.duration_ms),
+    sortBy: (query) => query.duration_ms,
+  },
   {
     title: "Query",
     kind: "prose",
@@ -33,8 +49,18 @@ const COLUMNS = [
   },
   { title: "Database", kind: "wrap", cell: ({ databases }) => databases.join(", ") },
   { title: "Token", cell: ({ token }) => token ?? "–" },
-  { title: "Rows read", kind: "number", cell: (query) => formatCount(query.rows_read) },
-  { title: "Memory", kind: "number", cell: (query) => formatSize(query.peak_memory_bytes) },
+  {
+    title: "Rows read",
+    kind: "number",
+    cell: (query) => formatCount(query.rows_read),
+    sortBy: (query) => query.rows_read,
+  },
+  {
+    title: "Memory",
+    kind: "number",
+    cell: (query) => formatSize(query.peak_memory_bytes),
+    sortBy: (query) => query.peak_memory_bytes,
+  },
 ];
 
 /**
@@ -44,16 +70,19 @@ const COLUMNS = [
 export function queryLog(signal) {
   const content = element("div", { class: "stack" });
   const orders = segments("Queries to list", { latest: "Latest", slowest: "Slowest", failed: "Failed" }, load);
+  const sorting = new TableOrder();
   let chosen = "latest";
 
   /** @param {string} order */
   async function load(order) {
     orders.show((chosen = order));
-    const loaded = await requestJson(`api/query-log${order === "latest" ? "" : `?${order}=true`}`, { signal }).then(
-      entries,
-      failureNotice,
+    const render = await requestJson(`api/query-log${order === "latest" ? "" : `?${order}=true`}`, { signal }).then(
+      (log) => () => entries(log, sorting),
+      (error) => () => [failureNotice(error)],
     );
-    if (order === chosen) update(content, loaded);
+    if (order !== chosen) return;
+    sorting.onChange = () => update(content, render());
+    sorting.onChange();
   }
 
   load(chosen);
@@ -73,16 +102,17 @@ export function queryLog(signal) {
 
 /**
  * @param {{queries: LoggedQuery[], unanswered: string[]}} log
+ * @param {TableOrder} sorting
  * @returns {HTMLElement[]}
  */
-function entries({ queries, unanswered }) {
+function entries({ queries, unanswered }, sorting) {
   const list =
     queries.length === 0
       ? element("p", { class: "card empty" }, "No such queries are logged for the databases that you may read.")
       : card(
           "On all routers",
           counted(queries.length, "query", "queries"),
-          table(COLUMNS, queries, ({ router, time }) => router + time),
+          table(COLUMNS, queries, ({ router, time }) => router + time, sorting),
         );
   return [...unanswered.map((text) => notice("warning", text)), list];
 }

@@ -119,11 +119,11 @@ test("several queries share a chart and a link, and an error names its query", a
 test("auto-refresh shows new rows, and leaves the editor alone", async () => {
   await harness.write("air", "live v=1");
   const page = await explore({ q: "SELECT v FROM live" });
-  await page.getByText("1 row ·").waitFor();
+  await page.getByText("· 1 row").waitFor();
   await page.getByLabel("Auto-refresh").selectOption("1s");
   await editor(page).fill("unsent");
   await harness.write("air", "live v=2");
-  await page.getByText("2 rows ·").waitFor();
+  await page.getByText("· 2 rows").waitFor();
   assert.equal(await editor(page).inputValue(), "unsent");
 });
 

@@ -82,7 +82,7 @@ async function isAnyNodeScanning() {
 }
 
 test("the keyboard alone leads from a field to a chart, a table and a completed query", async () => {
-  const page = await explore({});
+  const page = await explore({ lang: "influxql" });
   await tabTo(button(page, "temperature"));
   await page.keyboard.press("Enter");
   await chart(page, 3).waitFor();
@@ -153,7 +153,7 @@ for (const lang of LANGUAGES) {
       .getByRole("cell", { name: /^(true|1)$/ })
       .first()
       .waitFor();
-    await button(page, "note").click();
+    await button(page.locator(".schema"), "note").click();
     await page.getByRole("row", { name: /ajar.*hall|hall.*ajar/ }).waitFor();
   });
 
@@ -186,12 +186,13 @@ test("an error is marked where it was typed", async () => {
   const page = await explore({});
   for (const [lang, line] of Object.entries({
     influxql: "SELECT a FROM b WHERE $timeFilter AND c = '한😀' AND $timeFilter oops LIMIT 1",
+    sql: "SELECT a FROM b WHERE $timeFilter AND c = '한😀' AND $timeFilter oops LIMIT 1",
     flux: 'x = [v.timeRangeStart, "한😀", oops]',
     promql: 'rate(a{b="한😀"}[$__interval]) oops + 1',
   })) {
     await page.getByLabel("Language").selectOption(lang);
     await run(page, `\n${line}`);
-    await resultSays(page, `line 2, column ${[...line.split("oops")[0]].length + 1}:`);
+    await resultSays(page, `line 2, column ${[...line.split("oops")[0]].length + 1}`);
     assert.equal(await page.locator(".editor mark").textContent(), "oops");
   }
 });
@@ -285,7 +286,7 @@ test("SELECT with INTO writes only after a confirmation", async () => {
 });
 
 test("a newer query aborts the one before", async () => {
-  const page = await explore({ db: "air" });
+  const page = await explore({ db: "air", lang: "influxql" });
   await page.route(/query/, (route) => route.request().postData().includes("held") || route.continue());
   await run(page, "SELECT temperature AS held FROM sensors");
   const [aborted] = await Promise.all([page.waitForEvent("requestfailed"), run(page, CHART_QUERY)]);
@@ -304,7 +305,7 @@ test("large results show a part, and say what is left out", async () => {
 });
 
 test("a large schema is shown in pages, and is searched whole", async () => {
-  const page = await explore({ db: "large" });
+  const page = await explore({ db: "large", lang: "influxql" });
   await button(page, "Show more (151 left)").click();
   await button(page, "Show more (51 left)").waitFor();
   await editor(page).fill("SELECT * FROM ");
@@ -320,7 +321,7 @@ test("a query stops on the nodes when it is cancelled, and when the page is left
   // A pattern that looks far back is slow on digits without a period.
   await writeLines("slow", 2000, (n) => `logs,n=${n} text="${(3n ** BigInt(n + 700)).toString(2)}"`);
   const q = "SELECT count(text) FROM logs WHERE text =~ /1[01]{500}[a-z]/;".repeat(100);
-  const page = await explore({ db: "slow" });
+  const page = await explore({ db: "slow", lang: "influxql" });
   for (const control of [button(page, "Cancel"), page.getByRole("link", { name: "Databases" })]) {
     await run(page, q);
     await until(isAnyNodeScanning);

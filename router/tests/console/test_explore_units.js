@@ -3,14 +3,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { toCategories } from "../../ui/explore/categories.js";
 import { suggest } from "../../ui/explore/completion.js";
 import { csvParts, csvRecord } from "../../ui/explore/csv.js";
+import { guessLanguage } from "../../ui/explore/guess_language.js";
 import { parseExact } from "../../ui/explore/json.js";
 import { LANGUAGES } from "../../ui/explore/languages.js";
 import { formatLink, parseLink } from "../../ui/explore/link.js";
 import { toLines, toTables } from "../../ui/explore/result.js";
 import { locateError } from "../../ui/explore/syntax.js";
 import { inZone, resolveRange, toRfc3339 } from "../../ui/explore/time.js";
+import { formatCount, formatRate } from "../../ui/format.js";
+import { TableOrder } from "../../ui/sorting.js";
 
 const NOW_MS = Date.parse("2026-01-02T00:00:00Z");
 const HOUR = resolveRange({ from: "now-1h", to: "now" }, NOW_MS);
@@ -171,4 +175,103 @@ test("a legend has only what tells lines apart", () => {
     const { lines } = toLines(tags.map((tag) => seriesAt([0], { labels: ["m", tag] })));
     assert.equal(lines.map(({ label }) => label).join(), expected);
   }
+});
+
+test("a query is recognized from every other language, and never taken from its own", () => {
+  const column = { database: "d", measurement: "m", name: "fill(avg(", type: "float" };
+  for (const [lang, texts] of Object.entries({
+    sql: [
+      "SELECT time_bucket('15 minutes', time) FROM m GROUP BY 1",
+      "show tables",
+      "-- it's\nWITH a AS (SELECT 1) TABLE a",
+    ],
+    influxql: [
+      "SELECT v FROM m WHERE time > now() - 1h",
+      "SHOW TAG KEYS",
+      "DROP MEASUREMENT m",
+      "SELECT v FROM m GROUP BY *",
+    ],
+    flux: ['// it\'s\nfrom(bucket: "a")', "buckets()"],
+    promql: ["up", "node_load1", 'up{job="a"}', "rate(a[5m])", "sum(up)"],
+  })) {
+    for (const text of [...texts, LANGUAGES[lang].columnQuery(column, "city")]) {
+      for (const chosen of Object.keys(LANGUAGES)) assert.equal(guessLanguage(text, chosen), lang, text);
+    }
+  }
+  for (const text of ["SELECT v FROM m WHERE a = '1h |>'", "SELEC avg(v) FROM m", ""]) {
+    for (const chosen of ["sql", "influxql"]) assert.equal(guessLanguage(text, chosen), chosen, text);
+  }
+});
+
+test("a link is in SQL, unless it has a query and no language", () => {
+  const languages = ["db=a", "q=1", "q=1&lang=sql"].map(
+    (link) => parseLink(new URLSearchParams(link), NOW_MS).state.lang,
+  );
+  assert.deepEqual(languages, ["sql", "influxql", "sql"]);
+});
+
+test("only a mean with its own minimum and maximum has a band", () => {
+  for (const [names, lines] of Object.entries({
+    "mean,min,max": 1,
+    "avg(m.v),min(m.v),max(m.v)": 1,
+    "mean_v,min_v,max_v": 1,
+    "mean v,min w,max v": 3,
+    "meaning,mining,maxing": 3,
+  })) {
+    const series = seriesAt([], { columns: ["time", ...names.split(",")], rows: [[toRfc3339(0), 2, 1, 3]] });
+    const drawn = toLines([series]).lines;
+    assert.deepEqual([drawn.length, drawn[0].band], [lines, lines === 1 ? [[1], [3]] : undefined], names);
+  }
+});
+
+test("rows are categories only if each has its own name, and they do not differ in time", () => {
+  const names = (rows, timeColumns = []) =>
+    toCategories([{ columns: ["a", "b"], rows, key: [], timeColumns, labels: [] }])?.rows.map(({ name }) => name);
+  assert.deepEqual(
+    names([
+      ["x", 1],
+      [null, 2],
+    ]),
+    ["x", "null"],
+  );
+  assert.deepEqual(
+    names([
+      [0, 1.5],
+      [1, 2],
+    ]),
+    ["0", "1"],
+  );
+  assert.equal(
+    names([
+      ["x", 1],
+      ["x", 2],
+      ["y", 3],
+    ]),
+    undefined,
+  );
+  assert.equal(
+    names([
+      [0.5, 1],
+      [1.5, 2],
+    ]),
+    undefined,
+  );
+  assert.equal(names(seriesAt([0, 1]).rows, [0]), undefined);
+});
+
+test("numbers, times and names are sorted by their value, and missing ones last", () => {
+  for (const sorted of [
+    [-1, 2, 10, 9007199254740992n, 9007199254740993n, null],
+    ["2026-01-01T00:00:00Z", "2026-01-01T00:00:00.45Z", "2026-01-01T00:00:00.5Z"],
+    ["a", "B", "d2", "d10"],
+  ]) {
+    assert.deepEqual(
+      new TableOrder().sorted(sorted.toReversed(), (value) => value),
+      sorted,
+    );
+  }
+});
+
+test("zero has no sign", () => {
+  assert.deepEqual([formatRate(-0), formatCount(-0)], ["0", "0"]);
 });

@@ -59,6 +59,7 @@ test("the log has slow and failed queries as text, and leads to Explore", async 
   await page.getByRole("link", { name: "AS fine" }).waitFor();
   await press(page, "Failed");
   await page.getByRole("link", { name: "AS fine" }).waitFor({ state: "detached" });
+  await page.getByRole("cell", { name: "invalid query" }).waitFor();
   await assertAccessible(page);
   await page.getByRole("link", { name: "<img src=x>" }).click();
   await page.getByRole("alert").getByText("did you mean mean()?").waitFor();

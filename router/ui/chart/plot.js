@@ -1,8 +1,8 @@
 // Lays out the axes and paints them and the lines. Coordinates are CSS pixels.
 
-import { clamp, interpolate, LinearScale } from "./scale.js";
-import { clip, drawn, heightOf, pointNear, timeOf, valueExtent } from "./series.js";
-import { arrange, paintArea, paintShapes } from "./shapes.js";
+import { clamp, fractionOf, interpolate, LinearScale } from "./scale.js";
+import { clip, drawn, heightOf, isValue, pointNear, timeOf, valueExtent } from "./series.js";
+import { arrange, paintArea, paintBand, paintShapes } from "./shapes.js";
 import { styleOf } from "./styles.js";
 import { timeTicks } from "./time_axis.js";
 import { traceLine } from "./trace.js";
@@ -14,6 +14,7 @@ const MARGIN = { top: 10, right: 12, bottom: 40 };
 const LABEL_GAP = 8;
 const TICK_SPACING = { time: 96, value: 32 };
 const MARKER_SPACING = 200;
+const BAND_OPACITY = { alone: 0.22, shared: 0.11 };
 
 /** A line with more isolated points than this shows them as small dots. */
 const ISOLATED_MARKERS_MAX = 100;
@@ -43,22 +44,49 @@ export class Plot {
     this.#theme = getComputedStyle(canvas);
     this.#size = canvas.getBoundingClientRect();
     const context = this.#clear(canvas);
-    const clipped = lines.map((line) => clip(drawn(line), range));
-    const extent = valueExtent(clipped);
     const bottom = this.#size.height - MARGIN.bottom;
-    const { domain, ticks } = verticalAxis(this, extent ?? [0, 1], Math.max(5, bottom / TICK_SPACING.value));
-    const left = Math.ceil(Math.max(...ticks.map(({ label }) => context.measureText(label).width))) + 2 * LABEL_GAP;
-    this.x = new LinearScale(range, [left, this.#size.width - MARGIN.right]);
+    const bandOf = (/** @type {ChartLine} */ { times, band = [] }) =>
+      style === "lines" ? band.map((values) => clip({ times, values }, range)) : [];
+    const [leftExtent, rightExtent] = [false, true].map((isRight) => {
+      const own = lines.filter((line) => Boolean(line.isRight) === isRight);
+      return valueExtent(own.flatMap((line) => [clip(drawn(line), range), ...bandOf(line)]));
+    });
+    const extent = leftExtent ?? rightExtent;
+    const stepsMax = Math.max(5, bottom / TICK_SPACING.value);
+    const { domain, ticks } = verticalAxis(this, extent ?? [0, 1], stepsMax);
+    const second = rightExtent && valueAxis(rightExtent, stepsMax);
+    const widthOf = (/** @type {{label: string}[]} */ labelled) =>
+      Math.ceil(Math.max(...labelled.map(({ label }) => context.measureText(label).width))) + 2 * LABEL_GAP;
+    this.x = new LinearScale(range, [
+      widthOf(ticks),
+      this.#size.width - (second ? widthOf(second.ticks) : MARGIN.right),
+    ]);
     this.y = new LinearScale(domain, [bottom, MARGIN.top]);
     this.isEmpty = !extent;
     if (this.isEmpty) return;
 
+    const rightY = second ? new LinearScale(second.domain, this.y.pixels) : this.y;
+    for (const line of lines.filter(({ isRight }) => isRight)) {
+      line.heights = line.values.map((value) =>
+        isValue(value) ? interpolate(domain, fractionOf(rightY.domain, value)) : null,
+      );
+    }
+    for (const { value, label } of second?.ticks ?? []) {
+      context.fillText(label, this.x.pixels[1] + LABEL_GAP, rightY.toPixel(value));
+    }
     this.#paintValueAxis(context, ticks);
     this.#paintTimeAxis(context);
     if (!this.hasLines) {
       paintShapes(this, context, (variable) => this.#theme.getPropertyValue(variable));
       return;
     }
+    context.globalAlpha = lines.length === 1 ? BAND_OPACITY.alone : BAND_OPACITY.shared;
+    for (const line of lines.filter(({ band }) => band && style === "lines")) {
+      context.fillStyle = this.#theme.getPropertyValue(styleOf(line.id).stroke);
+      paintBand(context, { x: this.x, y: line.isRight ? rightY : this.y }, bandOf(line));
+    }
+    context.globalAlpha = 1;
+    const clipped = lines.map((line) => clip(drawn(line), range));
     const samples = clipped.reduce((sum, { times }) => sum + times.length, 0);
     context.lineWidth = lines.length > CROWDED.lines || samples > CROWDED.samples ? 1 / this.pixelRatio : 1.5;
     lines.forEach((line, index) => this.#paintLine(context, line, clipped[index]));
@@ -82,7 +110,7 @@ export class Plot {
     context.fillRect(this.x.pixels[0] - LABEL_GAP / 2, 0, this.#size.width, this.y.pixels[0] + LABEL_GAP / 2);
     context.globalAlpha = 1;
     context.lineWidth = 2;
-    this.#paintLine(context, line, clip(line, this.x.domain));
+    this.#paintLine(context, line, clip(drawn(line), this.x.domain));
   }
 
   /**

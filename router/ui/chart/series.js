@@ -5,10 +5,13 @@ import { fractionOf, interpolate } from "./scale.js";
 /** @import {Interval} from "./scale.js" */
 
 /** @typedef {{times: number[], values: (number | null)[]}} Samples Times are in ms, ascending. */
-/** @typedef {Samples & {label: string}} ChartSeries */
 /**
- * The id is the position in the legend, and selects the colour. In stacks and heat maps, `heights` has the place of each
- * value on the vertical axis.
+ * `band` has the lower and the upper edge of a shade around the line. A line that `isRight` has the second axis.
+ * @typedef {Samples & {label: string, band?: (number | null)[][], isRight?: boolean}} ChartSeries
+ */
+/**
+ * The id is the position in the legend, and selects the colour. In stacks, in heat maps and on the second axis,
+ * `heights` has the place of each value on the first axis.
  * @typedef {ChartSeries & {id: number, heights?: (number | null)[]}} ChartLine
  */
 /** @typedef {{line: ChartLine, index: number}} ChartPoint */

@@ -1,9 +1,10 @@
-// Paints the styles other than lines: points, bars, stacks, areas and heat maps.
+// Paints the styles other than lines: points, bars, stacks, areas, bands and heat maps.
 
 import { indexesIn, isValue } from "./series.js";
 import { styleOf } from "./styles.js";
 
 /** @import {Plot} from "./plot.js" */
+/** @import {LinearScale} from "./scale.js" */
 /** @import {ChartLine} from "./series.js" */
 
 /** @typedef {"lines" | "areas" | "points" | "bars" | "stacks" | "heatmap"} ChartStyle */
@@ -93,6 +94,29 @@ export function paintArea({ x, y }, context, { times, values }) {
   context.globalAlpha = 0.08;
   context.fill();
   context.globalAlpha = 1;
+}
+
+/**
+ * Tints the space between two edges that have the same times.
+ * @param {CanvasRenderingContext2D} context
+ * @param {{x: LinearScale, y: LinearScale}} scales
+ * @param {import("./series.js").Samples[]} edges
+ * @returns {void}
+ */
+export function paintBand(context, { x, y }, [{ times, values: lows }, { values: highs }]) {
+  const has = (/** @type {number} */ index) => isValue(lows[index]) && isValue(highs[index]);
+  context.beginPath();
+  for (let start = 0, end; start < times.length; start = end + 1) {
+    for (end = start; has(end); end++) context.lineTo(x.toPixel(times[end]), y.toPixel(Number(highs[end])));
+    for (let at = end - 1; at >= start; at--) context.lineTo(x.toPixel(times[at]), y.toPixel(Number(lows[at])));
+    // A point without neighbours has no area, so its range is a narrow bar.
+    if (end === start + 1) {
+      const [top, bottom] = [highs[start], lows[start]].map((value) => y.toPixel(Number(value)));
+      context.rect(x.toPixel(times[start]) - 2, top, 4, bottom - top);
+    }
+    context.fill();
+    context.beginPath();
+  }
 }
 
 /**

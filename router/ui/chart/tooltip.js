@@ -25,7 +25,16 @@ export function tooltip(plot, selected) {
   const rows = points.slice(start, start + ROWS_MAX).map((point) => {
     const label = element("span", { class: "chart-label" }, point.line.label);
     const value = element("span", { class: "number" }, timeOf(point) !== timeMs && "≈ ", formatValue(valueOf(point)));
-    return element("div", { class: point === selected && "chart-selected" }, swatch(point.line.id), label, value);
+    const ends = point.line.band?.map((edge) => formatValue(edge[point.index] ?? NaN));
+    const range = ends && element("span", { class: "muted" }, `(${ends.join(" to ")})`);
+    return element(
+      "div",
+      { class: point === selected && "chart-selected" },
+      swatch(point.line.id),
+      label,
+      value,
+      range,
+    );
   });
   return element(
     "div",

@@ -18,7 +18,7 @@ export class EditorList {
   addButton = element("button", { onclick: () => this.#add() }, "Add query");
   /** @type {{editor: QueryEditor, row: HTMLElement}[]} */
   #rows = [];
-  #language = LANGUAGES.influxql;
+  #language = LANGUAGES.sql;
   #listeners;
 
   /** @param {import("./editor.js").EditorListeners & {onRemove(): void}} listeners */

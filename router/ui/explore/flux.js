@@ -52,7 +52,7 @@ export function columnQuery({ database, measurement, name, type }, groupBy) {
   if (type === "tag") {
     steps.push("first()", `keep(columns: [${quote(name)}])`, "group()", `distinct(column: ${quote(name)})`);
   } else if (NUMERIC_TYPES.includes(type)) {
-    steps.push(`group(columns: [${quote(groupBy ?? "_field")}])`);
+    steps.push(`group(columns: ["_field"${groupBy ? `, ${quote(groupBy)}` : ""}])`);
     steps.push("aggregateWindow(every: v.windowPeriod, fn: mean, createEmpty: false)");
   } else {
     steps.push("group()", 'top(n: 1000, columns: ["_time"])');
@@ -80,6 +80,7 @@ export function prepare(text, _database, range, view) {
     decoder: new FluxDecoder(),
     substitution: { text, replaced: [] },
     usesRange: used.includes("v.timeRangeStart"),
+    usesStep: used.includes("v.windowPeriod"),
   };
   // An explanation writes nothing.
   if (view === "plan") return explained(query);

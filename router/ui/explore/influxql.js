@@ -3,7 +3,7 @@
 import { parseExact, parsePrefix } from "./json.js";
 import { explained } from "./plan.js";
 import { emptyResult, NUMERIC_TYPES } from "./result.js";
-import { DOUBLE_QUOTED, quoted, SINGLE_QUOTED, substitute, tokenize, tokenPattern } from "./syntax.js";
+import { DOUBLE_QUOTED, quoted, SINGLE_QUOTED, substitute, tokenize, tokenPattern, unquoted } from "./syntax.js";
 import { toRfc3339 } from "./time.js";
 
 /** @import { InfluxqlSeries } from "../api.js" */
@@ -49,7 +49,10 @@ export function columnQuery({ measurement, name, type }, groupBy) {
     return `SELECT ${quote(name)}, *::tag ${from}\nWHERE $timeFilter\nORDER BY time DESC LIMIT 1000`;
   }
   const groups = `time($__interval)${groupBy ? `, ${quote(groupBy)}` : ""}`;
-  return `SELECT mean(${quote(name)}) ${from}\nWHERE $timeFilter\nGROUP BY ${groups} fill(none)`;
+  const [mean, min, max] = ["mean", "min", "max"].map(
+    (call) => `${call}(${quote(name)}) AS ${quote(`${call} ${name}`)}`,
+  );
+  return `SELECT ${mean},\n  ${min}, ${max}\n${from} WHERE $timeFilter GROUP BY ${groups} fill(none)`;
 }
 
 /**
@@ -67,9 +70,10 @@ export function prepare(text, database, range, view) {
   const query = {
     path: "query?read_only=true",
     body: new URLSearchParams({ q: substitution.text, db: database, chunked: "true", chunk_size: "2000" }),
-    decoder: new InfluxqlDecoder(),
+    decoder: new InfluxqlDecoder(columnTitles(statement)),
     substitution,
     usesRange: substitution.replaced.some(({ token }) => token.text === "$timeFilter"),
+    usesStep: substitution.replaced.some(({ token }) => token.text.endsWith("interval")),
     change: statements.length > 0 ? { statements, path: "query" } : undefined,
   };
   // EXPLAIN never makes a change: the router rejects the statement.
@@ -83,6 +87,22 @@ export function prepare(text, database, range, view) {
 function variables({ startMs, endMs, windowMs }) {
   const $timeFilter = `(time >= '${toRfc3339(startMs)}' AND time < '${toRfc3339(endMs)}')`;
   return { $timeFilter, $__interval: `${windowMs}ms`, $interval: `${windowMs}ms` };
+}
+
+/**
+ * InfluxQL calls the column of `mean(kwh)` just `mean`.
+ * @param {string} text
+ * @returns {Map<string, string>} Titles such as `mean kwh`, for the functions that are called once, on a plain field.
+ */
+function columnTitles(text) {
+  const words = tokenize(text, TOKENS).map((token) => token.text);
+  const calls = [...words.keys()].filter((at) => words[at + 1] === "(");
+  const titles = new Map();
+  for (const [name, [at, ...others]] of Map.groupBy(calls, (at) => words[at].toLowerCase())) {
+    const isPlain = /^(select|,)$/i.test(words[at - 1]) && /^\)(from|,)$/i.test(words[at + 3] + words[at + 4]);
+    if (isPlain && others.length === 0) titles.set(name, `${name} ${unquoted(words[at + 2])}`);
+  }
+  return titles;
 }
 
 /**
@@ -112,6 +132,12 @@ class InfluxqlDecoder {
   #expectsMore = true;
   #isDamaged = false;
   #continuesSeries = false;
+  #titles;
+
+  /** @param {Map<string, string>} titles */
+  constructor(titles) {
+    this.#titles = titles;
+  }
 
   /** @param {string} text */
   push(text) {
@@ -159,6 +185,7 @@ class InfluxqlDecoder {
         key: key.map(([, value]) => value),
         timeColumns: columns[0] === "time" ? [0] : [],
         labels,
+        titles: columns.map((column) => this.#titles.get(column) ?? column),
       });
     }
     this.#continuesSeries = partial;

@@ -21,6 +21,7 @@ import * as sql from "./sql.js";
  * @property {ResultDecoder} decoder
  * @property {Substitution} substitution
  * @property {boolean} usesRange
+ * @property {boolean} usesStep
  * @property {{statements: string[], path: string}} [change] Statements that run only if they are sent to this path.
  */
 
@@ -35,4 +36,4 @@ import * as sql from "./sql.js";
  */
 
 /** @type {Record<string, QueryLanguage>} */
-export const LANGUAGES = { influxql, sql, flux, promql };
+export const LANGUAGES = { sql, influxql, flux, promql };

@@ -9,12 +9,19 @@ import { resolveRange } from "./time.js";
 /** @type {QueryKey[]} */
 export const QUERY_KEYS = ["q", "q2", "q3", "q4"];
 export const VIEWS = { chart: "Chart", table: "Table", plan: "Explain" };
-export const STYLES = { lines: "Lines", points: "Points", bars: "Bars", stacks: "Stacked", heatmap: "Heat map" };
+export const STYLES = {
+  lines: "Lines",
+  axes: "Two axes",
+  points: "Points",
+  bars: "Bars",
+  stacks: "Stacked",
+  heatmap: "Heat map",
+};
 export const REFRESH_INTERVALS = ["1s", "5s", "30s", "5m"];
 
 /** @type {ExploreState} */
 const DEFAULTS = {
-  ...{ db: "", lang: "influxql", q: "", q2: "", q3: "", q4: "", view: "chart", style: "" },
+  ...{ db: "", lang: "sql", q: "", q2: "", q3: "", q4: "", view: "chart", style: "" },
   ...{ from: "now-1h", to: "now", step: "", tz: "utc", refresh: "" },
 };
 /** @type {Record<string, string[] | undefined>} */
@@ -28,12 +35,15 @@ const CHOICES = {
 
 /**
  * Reads a link. A parameter that cannot be used is named in `problems`, and has its default in `state`.
+ * A query without a language is InfluxQL.
  * @param {URLSearchParams} parameters
  * @param {number} nowMs
  * @returns {{state: ExploreState, problems: string[]}}
  */
 export function parseLink(parameters, nowMs) {
   const state = { ...DEFAULTS };
+  // Links that people have written and shared rely on this.
+  if (QUERY_KEYS.some((key) => parameters.get(key))) state.lang = "influxql";
   const problems = [];
   for (const [name, value] of parameters) {
     if (!value) continue;

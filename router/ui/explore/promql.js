@@ -82,6 +82,7 @@ export function prepare(text, database, { startMs, endMs, windowMs }, view) {
     decoder: new PromqlDecoder(isInstant ? undefined : windowMs),
     substitution,
     usesRange: !isRaw,
+    usesStep: !isInstant,
   };
   return view === "plan" ? explained(request) : request;
 }

@@ -12,6 +12,8 @@ import { inZone } from "./time.js";
  * @property {ResultCell[]} key Cells that all rows share, such as tags.
  * @property {number[]} timeColumns These hold RFC 3339 in UTC. The first is the axis of a chart.
  * @property {string[]} labels Parts of the name in a legend.
+ * @property {string[]} [titles] Names of the columns for a chart, where those say more.
+ * @property {ResultSeries[]} [parts] The same rows, divided into the lines of a chart.
  * @property {number} [stepMs] The distance between rows, if that is fixed.
  * @property {[upperBound: number, timeMs: number, count: number][]} [buckets] Those of native histograms.
  */
@@ -23,6 +25,7 @@ import { inZone } from "./time.js";
  * @typedef {{result: QueryResult, push(text: string): void, finish(): boolean}} ResultDecoder
  */
 
+/** @typedef {{series: ResultSeries, column: number, band?: number[], names: string[]}} DrawnColumn */
 /** @typedef {{columns: string[], rows: ResultCell[][]}} ResultTable */
 /** @typedef {{times: number[], rows: (ResultCell[] | null)[]}} TimeAxis Rows by ascending time. Null is a gap. */
 
@@ -92,20 +95,29 @@ export function toTables(series, isUtc, start, end) {
 /**
  * Makes a line of each column of numbers over time, up to `LINES_MAX`.
  * @param {ResultSeries[]} all
- * @returns {{lines: import("../chart/series.js").ChartSeries[], total: number}}
+ * @param {boolean} hasTwoAxes
+ * @returns {{lines: import("../chart/series.js").ChartSeries[], names: string[][], total: number}} `names` has the
+ *   parts of the full name of each line.
  */
-export function toLines(all) {
-  const found = all.flatMap((series) => numericColumns(series).map((column) => ({ series, column })));
+export function toLines(all, hasTwoAxes = false) {
+  const found = all
+    .flatMap((one) => one.parts?.map((part) => ({ ...part, labels: [...one.labels, ...part.labels] })) ?? one)
+    .flatMap(drawnColumns);
   const shown = found.slice(0, LINES_MAX);
-  const labels = shortLabels(shown.map(({ series, column }) => [...series.labels, series.columns[column]]));
+  const names = shown.map((one) => one.names);
+  const labels = shortLabels(names);
+  const onRight = hasTwoAxes ? onSecondAxis(names) : [];
   /** @type {Map<ResultSeries, TimeAxis>} */
   const axes = new Map();
-  const lines = shown.map(({ series, column }, index) => {
+  const lines = shown.map(({ series, column, band }, index) => {
     const axis = axes.get(series) ?? timeAxis(series);
     axes.set(series, axis);
-    return { label: labels[index], times: axis.times, values: axis.rows.map((row) => row && drawnValue(row[column])) };
+    const valuesOf = (/** @type {number} */ at) => axis.rows.map((row) => row && drawnValue(row[at]));
+    const isRight = onRight[index];
+    const label = labels[index] + (isRight ? " (right)" : "");
+    return { label, times: axis.times, values: valuesOf(column), band: band?.map(valuesOf), isRight };
   });
-  return { lines, total: found.length };
+  return { lines, names, total: found.length };
 }
 
 /**
@@ -117,18 +129,53 @@ export function countUndrawable(all) {
 }
 
 /**
- * True if a line would jump between the values of several series, as that of a query without GROUP BY does.
+ * True if a line has several values at many of its times, as that of a query without GROUP BY does.
  * @param {import("../chart/series.js").Samples} line
  * @returns {boolean}
  */
-export function mixesSeries({ times, values }) {
-  const repeated = times.filter((time, index) => time === times[index - 1]).length;
-  if (repeated > times.length / 10) return true;
+export function repeatsTimes({ times }) {
+  return times.filter((time, index) => time === times[index - 1]).length > times.length / 10;
+}
+
+/**
+ * @param {import("../chart/series.js").Samples} line
+ * @returns {boolean} True if it jumps up and down so often that its points say more.
+ */
+export function isZigzag({ times, values }) {
   const [min, max] = valueExtent([{ times, values }]) ?? [0, 0];
   const jumps = values.filter(
     (value, index) => Math.abs((value ?? NaN) - (values[index - 1] ?? NaN)) > (max - min) / 5,
   );
   return times.length > ZIGZAG_ROWS_MIN && jumps.length > times.length / 4;
+}
+
+/**
+ * A mean takes the minimum and the maximum of the same name as its band, as in `mean kwh`, `min kwh` and `max kwh`.
+ * @param {ResultSeries} series
+ * @returns {DrawnColumn[]}
+ */
+function drawnColumns(series) {
+  const titles = series.titles ?? series.columns;
+  const all = numericColumns(series).map((column, _, numeric) => {
+    const subject = /^(?:mean|avg)([ _(].*|)$/s.exec(titles[column])?.[1];
+    const ends = subject === undefined ? [] : ["min", "max"].map((end) => titles.indexOf(end + subject));
+    const band = ends.length > 0 && ends.every((end) => numeric.includes(end)) ? ends : undefined;
+    return { series, column, band, names: [...series.labels, titles[column]] };
+  });
+  const inBands = new Set(all.flatMap(({ band }) => band ?? []));
+  return all.filter(({ column }) => !inBands.has(column));
+}
+
+/**
+ * The second axis is for the last of several queries, or else of several columns, fields or lines.
+ * @param {string[][]} names
+ * @returns {boolean[]}
+ */
+function onSecondAxis(names) {
+  const untagged = names.map((parts) => parts.filter((part) => !part.includes("=")).join());
+  const queries = names.map(([first]) => /^[A-Z]:$/.exec(first)?.[0]);
+  const kinds = [queries, untagged, names.map(String)].find((kinds) => new Set(kinds).size > 1) ?? [];
+  return kinds.map((kind) => kind === kinds.at(-1));
 }
 
 /**

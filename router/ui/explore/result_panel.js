@@ -4,10 +4,12 @@ import { LineChart } from "../chart.js";
 import { element, notice } from "../dom.js";
 import { counted, formatCount } from "../format.js";
 import { segments, select } from "../forms.js";
+import { caption } from "./caption.js";
+import { categoryBars, toCategories } from "./categories.js";
 import { csvParts } from "./csv.js";
 import { isHistogram, toHeatRows } from "./heat_map.js";
 import { STYLES, VIEWS } from "./link.js";
-import { countRows, countUndrawable, mixesSeries, toLines } from "./result.js";
+import { countRows, countUndrawable, isZigzag, repeatsTimes, toLines } from "./result.js";
 import { pagedTable } from "./table.js";
 import { toRfc3339 } from "./time.js";
 
@@ -16,19 +18,28 @@ import { toRfc3339 } from "./time.js";
 /** @import { TimeRange } from "./time.js" */
 
 /**
- * `range` is missing if the query does not use the picker's. `empty` is shown if there is neither a row nor an error.
- * @typedef {QueryResult & {empty: HTMLElement, elapsedMs?: number, range?: TimeRange}} ShownResult
+ * @typedef {object} ResultContext
+ * @property {HTMLElement} empty Shown if there is neither a row nor an error.
+ * @property {number} [elapsedMs]
+ * @property {TimeRange} [range] Missing if the query does not use the picker's.
+ * @property {number} [stepMs] Missing if the query does not use the step.
+ * @property {string} [expression] The title of the chart, if the names in the result do not make one.
+ * @property {boolean} [isListing] The numbers of a listing are not drawn as bars.
+ * @property {HTMLElement} [remedy] Shown below the error.
  */
 
+/** @typedef {QueryResult & ResultContext} ShownResult */
+
 const DOWNLOAD_LIFETIME_MS = 60_000;
-const MIXED_HINT =
-  "These rows seem to come from several series, so they are drawn as points. Group by a tag to get a line for each.";
+const MIXED_HINT = "Many rows have the same time, so they are drawn as points. Group by a tag to get a line for each.";
 
 export class ResultPanel {
   #summary = element("span", { class: "muted", role: "status" });
   #download = element("button", { onclick: () => this.#downloadCsv() }, "Download CSV");
   #notices = element("div", { class: "result-notices" });
+  #caption = element("div", { class: "row result-caption" });
   #body = element("div", { class: "result-body" });
+  #elapsed = element("small", { class: "result-elapsed" });
   /** @type {ShownResult | null} */
   #result = null;
   /** @type {LineChart | null} */
@@ -48,7 +59,15 @@ export class ResultPanel {
     this.#views = segments("View", VIEWS, (view) => onChange({ view }));
     this.#style.addEventListener("change", () => onChange({ style: this.#style.value }));
     const header = element("header", { class: "row" }, this.#views.root, this.#summary, this.#style, this.#download);
-    this.root = element("section", { class: "card result", "aria-label": "Result" }, header, this.#notices, this.#body);
+    this.root = element(
+      "section",
+      { class: "card result", "aria-label": "Result" },
+      header,
+      this.#notices,
+      this.#caption,
+      this.#body,
+      this.#elapsed,
+    );
   }
 
   /** @param {ExploreState} state */
@@ -79,11 +98,8 @@ export class ResultPanel {
   show(result) {
     const { series, elapsedMs = 0 } = result;
     const rowCount = countRows(series);
-    const facts = [
-      counted(series.length, "series", "series"),
-      counted(rowCount, "row"),
-      `${formatCount(elapsedMs)} ms`,
-    ];
+    const facts = [counted(series.length, "series", "series"), counted(rowCount, "row")];
+    this.#elapsed.textContent = rowCount > 0 ? `Answered in ${formatCount(elapsedMs)} ms` : "";
     this.#summary.textContent = rowCount > 0 ? facts.join(" · ") : "";
     this.#body.ariaBusy = null;
     this.#download.disabled = rowCount === 0;
@@ -99,10 +115,19 @@ export class ResultPanel {
 
   #render() {
     if (!this.#result) return;
-    const { series, warnings, error, empty, range, plan } = this.#result;
+    const { series, warnings, error, empty, range, plan, stepMs, expression, isListing, remedy } = this.#result;
     this.#notices.replaceChildren(...warnings.map((warning) => notice("warning", warning)));
-    if (error) this.#notices.prepend(notice("danger", error));
-    const { lines, total } = toLines(this.#isChart ? series : []);
+    if (error) this.#notices.prepend(notice("danger", error), remedy ?? "");
+    this.#caption.replaceChildren();
+    const isZoomed = this.#zoom && range?.from === this.#zoom.from && range.to === this.#zoom.to;
+    if (!isZoomed) this.#zoom = null;
+    const mayHaveBars = this.#isChart && !stepMs && !isListing && !isZoomed;
+    const categories = mayHaveBars ? toCategories(series) : null;
+    if (categories) {
+      this.destroyChart();
+      return this.#body.replaceChildren(categoryBars(categories));
+    }
+    const { lines, names, total } = toLines(this.#isChart ? series : [], this.#drawnStyle === "axes");
     const style = this.#styleFor(series, lines);
     if (total > lines.length && style !== "heatmap") {
       const text = `Showing ${lines.length} of ${formatCount(total)} series. The table and the CSV have the others.`;
@@ -114,11 +139,11 @@ export class ResultPanel {
       this.#notices.append(notice("", text));
     }
     const hasRows = countRows(series) > 0;
-    const isZoomed = this.#zoom && range?.from === this.#zoom.from && range.to === this.#zoom.to;
-    if (!isZoomed) this.#zoom = null;
     // A zoom into a gap keeps the chart, which has the button that leads back.
     if (total > 0 || (this.#isChart && isZoomed && !hasRows)) {
       this.#chart ??= this.#createChart();
+      const hasBands = style === "lines" && lines.some(({ band }) => band);
+      this.#caption.append(...caption({ names, expression, stepMs, hasBands }));
       const drawn = style === "heatmap" ? toHeatRows(series) : lines;
       this.#chart.draw({ series: drawn, utc: this.#isUtc, range: range && [range.startMs, range.endMs], style });
       return;
@@ -137,9 +162,10 @@ export class ResultPanel {
    * @returns {import("../chart/shapes.js").ChartStyle}
    */
   #styleFor(series, lines) {
-    if (this.#drawnStyle) return /** @type {keyof typeof STYLES} */ (this.#drawnStyle);
+    const chosen = /** @type {keyof typeof STYLES | ""} */ (this.#drawnStyle);
+    if (chosen) return chosen === "axes" ? "lines" : chosen;
     if (isHistogram(series)) return "heatmap";
-    if (!lines.some(mixesSeries)) return "lines";
+    if (!lines.some(repeatsTimes)) return lines.some((line) => !line.band && isZigzag(line)) ? "points" : "lines";
     this.#notices.append(notice("", MIXED_HINT));
     return "points";
   }

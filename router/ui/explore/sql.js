@@ -51,8 +51,9 @@ export function columnQuery({ measurement, name, type }, groupBy) {
   if (type === "tag") return `SELECT DISTINCT ${quote(name)} ${from} ORDER BY 1`;
   if (!NUMERIC_TYPES.includes(type)) return `SELECT * ${from}\nWHERE $timeFilter\nORDER BY time DESC LIMIT 1000`;
   const [tag, groups] = groupBy ? [`${quote(groupBy)}, `, "1, 2"] : ["", "1"];
-  const columns = `${tag}time_bucket($__interval, time) AS time, avg(${quote(name)}) AS ${quote(name)}`;
-  return `SELECT ${columns}\n${from}\nWHERE $timeFilter\nGROUP BY ${groups} ORDER BY ${groups}`;
+  const columns = `${tag}time_bucket($__interval, time) AS time, avg(${quote(name)}) AS ${quote(`mean ${name}`)}`;
+  const extremes = ["min", "max"].map((end) => `${end}(${quote(name)}) AS ${quote(`${end} ${name}`)}`).join(", ");
+  return `SELECT ${columns},\n  ${extremes}\n${from} WHERE $timeFilter GROUP BY ${groups} ORDER BY ${groups}`;
 }
 
 /**
@@ -68,7 +69,7 @@ export function prepare(text, database, { startMs, endMs, windowMs }, view) {
     $__interval: `INTERVAL '${windowMs} milliseconds'`,
   });
   const first = tokenize(text, TOKENS).find(({ kind }) => kind !== "comment");
-  const isChange = /^(delete|insert|kill)$/i.test(first?.text ?? "");
+  const isChange = /^(create|delete|drop|insert|kill)$/i.test(first?.text ?? "");
   const isExplain = /^explain$/i.test(first?.text ?? "");
   const isPlan = isExplain || (view === "plan" && !isChange);
   if (isPlan && !isExplain) {
@@ -82,6 +83,7 @@ export function prepare(text, database, { startMs, endMs, windowMs }, view) {
     decoder: new SqlDecoder(isPlan),
     substitution,
     usesRange: substitution.replaced.some(({ token }) => token.text === "$timeFilter"),
+    usesStep: substitution.replaced.some(({ token }) => token.text === "$__interval"),
     change: isChange ? { statements: [substitution.text.trim()], path: "api/v3/query_sql" } : undefined,
   };
 }
@@ -140,7 +142,7 @@ function asLists(json) {
 
 /**
  * Makes a series of the rows with the same texts, so that a chart has a line for each. The table keeps the order of the
- * answer, so that happens only if such rows follow each other.
+ * answer, so rows that take turns stay one series, with `parts` for the chart.
  * @param {string[]} columns
  * @param {ResultCell[][]} rows
  * @returns {ResultSeries[]}
@@ -158,13 +160,18 @@ function toSeries(columns, rows) {
   /** @type {Map<string, ResultSeries>} */
   const series = new Map();
   let last = "";
+  let takeTurns = false;
   for (const row of rows) {
     const labels = texts.map((column) => `${columns[column]}=${row[column] ?? ""}`);
     const name = JSON.stringify(labels);
-    if ((name !== last && series.has(name)) || series.size > SERIES_MAX) return [whole];
-    if (name !== last) series.set(name, { ...whole, rows: [], labels });
+    if (series.size > SERIES_MAX) return [whole];
+    takeTurns ||= name !== last && series.has(name);
+    if (!series.has(name)) series.set(name, { ...whole, rows: [], labels });
     series.get(name)?.rows.push(row);
     last = name;
   }
-  return [...series.values()];
+  if (!takeTurns) return [...series.values()];
+  // If no time repeats, the texts may be remarks on the rows of one series.
+  const repeatsTimes = new Set(rows.map((row) => row[timeColumns[0]])).size < rows.length;
+  return [repeatsTimes ? { ...whole, parts: [...series.values()] } : whole];
 }

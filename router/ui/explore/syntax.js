@@ -81,7 +81,7 @@ export function substitute(source, pattern, values) {
  * @returns {{message: string, offset?: number}}
  */
 export function locateError(message, source, sent) {
-  const position = /^(\d+):(\d+):/.exec(message) ?? /line (\d+), column (\d+):/.exec(message);
+  const position = /^(\d+):(\d+):/.exec(message) ?? /line:? (\d+), column:? (\d+):?/i.exec(message);
   if (!position) return { message };
   const lines = sent.text.split("\n", Number(position[1]));
   const lastLine = [...(lines.pop() ?? "")].slice(0, Number(position[2]) - 1).join("");
@@ -92,5 +92,6 @@ export function locateError(message, source, sent) {
   }
   const before = source.slice(0, offset).split("\n");
   const column = [...before[before.length - 1]].length + 1;
-  return { message: message.replace(position[0], `line ${before.length}, column ${column}:`), offset };
+  const place = `line ${before.length}, column ${column}${position[0].endsWith(":") ? ":" : ""}`;
+  return { message: message.replace(position[0], place), offset };
 }

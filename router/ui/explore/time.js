@@ -89,3 +89,12 @@ export function parseDuration(duration) {
   const [, count, unit] = /^(\d+)(ms|[smhdw])$/.exec(duration) ?? [];
   return Number(count) * UNITS_MS[unit];
 }
+
+/**
+ * @param {number} ms A whole number.
+ * @returns {string} Such as `5m`, in the largest unit that divides it.
+ */
+export function formatDuration(ms) {
+  const [unit, unitMs] = Object.entries(UNITS_MS).find(([, unitMs]) => ms % unitMs === 0) ?? ["ms", 1];
+  return `${ms / unitMs}${unit}`;
+}

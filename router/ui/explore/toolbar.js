@@ -5,7 +5,7 @@ import { element } from "../dom.js";
 import { labelled, select, textInput } from "../forms.js";
 import { LANGUAGES } from "./languages.js";
 import { REFRESH_INTERVALS } from "./link.js";
-import { ALL_TIME, inZone, moveRange, resolveRange, toRfc3339 } from "./time.js";
+import { ALL_TIME, formatDuration, inZone, moveRange, resolveRange, toRfc3339 } from "./time.js";
 
 /** @import { ExploreState } from "./link.js" */
 
@@ -38,8 +38,7 @@ export class QueryToolbar {
   #range = select("Time range", Object.entries(RANGES));
   #zone = select("Time zone", Object.entries({ utc: "UTC", local: "Local" }));
   #step = textInput("Step", {
-    placeholder: "auto",
-    size: 5,
+    size: 8,
     pattern: "0*[1-9]\\d*(ms|[smhdw])",
     title: "A duration such as 30s or 5m.",
   });
@@ -99,6 +98,7 @@ export class QueryToolbar {
   /** @param {import("./time.js").TimeRange} range The times for which the chosen range stands. */
   showRange(range) {
     this.#shown = range;
+    this.#step.placeholder = this.#step.value ? "auto" : `auto: ${formatDuration(range.windowMs)}`;
     if (this.#custom.contains(document.activeElement)) return;
     [this.#from.value, this.#to.value] = [range.startMs, range.endMs].map((ms) =>
       inZone(toRfc3339(ms), this.#zone.value === "utc").replace(/Z$|[+-]\d\d:\d\d$/, ""),
