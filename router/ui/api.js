@@ -66,6 +66,17 @@ export async function influxql(statement, { database = "", isChange = false, ...
 }
 
 /**
+ * Runs one SQL statement with a small answer. It changes nothing unless `isChange` says so.
+ * @param {string} q
+ * @param {{db: string, isChange?: boolean, signal?: AbortSignal}} options
+ * @returns {Promise<Record<string, any>[]>} The rows.
+ */
+export function sql(q, { db, isChange = false, signal }) {
+  const body = new Blob([JSON.stringify({ db, q })], { type: "application/json" });
+  return requestJson(`api/v3/query_sql${isChange ? "" : "?read_only=true"}`, { method: "POST", body, signal });
+}
+
+/**
  * @param {unknown} error
  * @returns {string}
  */

@@ -1,4 +1,4 @@
-// The series of one database: by measurement and tag, or by the labels of the series that match a selector.
+// Ranks what causes the series of one database: its tags, or the labels of the series that match a selector.
 
 import { requestJson } from "./api.js";
 import { card, pageHeading, table } from "./cards.js";
@@ -29,56 +29,57 @@ const LIMIT = 20;
 /**
  * @param {HTMLElement} root
  * @param {string} db
- * @param {string | null} match A selector, which is empty for all series. Without one, labels are not counted.
+ * @param {string} match A selector, which is empty for all series.
  * @param {AbortSignal} signal
  */
 export function mountCardinality(root, db, match, signal) {
   const content = element("div", { class: "stack" }, element("p", { class: "empty" }, "Counting…"));
-  const back = match === null ? ["#/databases", "All databases"] : [link(db), "All measurements"];
-  const input = textInput("Selector", { value: match ?? "", size: 48, placeholder: '{job="api"}, or empty for all' });
-  const onsubmit = (/** @type {Event} */ event) => {
-    event.preventDefault();
-    location.hash = link(db, input.value.trim());
-  };
   root.className = "stack";
   root.append(
-    pageHeading(`Cardinality of ${db}`, element("a", { href: back[0] }, back[1])),
-    element("form", { class: "row", onsubmit }, input, element("button", {}, "Count labels")),
+    pageHeading(`Cardinality of ${db}`, element("a", { href: link(db) }, "All measurements")),
+    selectorForm(db, match),
     content,
   );
-  (match === null ? measurements(db, signal) : labels(db, match, signal))
+  labels(db, match, signal)
     .catch(failureNotice)
     .then((loaded) => update(content, loaded));
 }
 
 /**
  * @param {string} db
- * @param {AbortSignal} signal
- * @returns {Promise<HTMLElement[]>}
+ * @param {string} match
+ * @returns {HTMLElement}
  */
-async function measurements(db, signal) {
-  /** @type {Cardinality} */
-  const counts = await requestJson(`api/cardinality?${new URLSearchParams({ db })}`, { signal });
-  if (counts.series === 0) return [element("p", { class: "card empty" }, "This database has no series.")];
-  const largest = counts.measurements.map(({ name, series }) => ({
-    names: [name],
-    count: series,
-    match: selector("__name__", "=", name),
-  }));
-  const tags = counts.tags.map(({ measurement, name, values }) => ({
+export function selectorForm(db, match) {
+  const input = textInput("Selector", { value: match, size: 48, placeholder: '{job="api"}, or empty for all' });
+  const onsubmit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    location.hash = link(db, input.value.trim());
+  };
+  return element("form", { class: "row", onsubmit }, input, element("button", {}, "Count labels"));
+}
+
+/**
+ * @param {string} db
+ * @param {Cardinality} counts
+ * @returns {HTMLElement}
+ */
+export function tagRanking(db, counts) {
+  const tags = counts.tags.slice(0, LIMIT).map(({ measurement, name, values }) => ({
     names: [name, measurement],
     count: values,
     match: selector(name, "!=", ""),
   }));
-  return [
-    element("p", {}, `${formatCount(counts.series)} series in ${counted(counts.measurement_count, "measurement")}`),
-    element(
-      "div",
-      { class: "columns" },
-      ranking(db, "Series per measurement", ["Measurement"], largest, counts.measurement_count),
-      ranking(db, "Values per tag", ["Tag", "Measurement"], tags, counts.tag_count),
-    ),
-  ];
+  return ranking(db, "Values per tag", ["Tag", "Measurement"], tags, counts.tag_count);
+}
+
+/**
+ * @param {string} db
+ * @param {string} measurement
+ * @returns {string} A link to the counts of its labels.
+ */
+export function labelsLink(db, measurement) {
+  return link(db, selector("__name__", "=", measurement));
 }
 
 /**

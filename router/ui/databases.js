@@ -1,13 +1,16 @@
-// The Databases page: creates and drops databases, and sets their retention.
+// The Databases page: lists, counts, creates and drops databases, and sets their retention.
 
-import { influxql, requestJson } from "./api.js";
+import { influxql, messageOf, requestJson } from "./api.js";
 import { mountCardinality } from "./cardinality.js";
-import { card, paginate, table } from "./cards.js";
-import { element } from "./dom.js";
+import { card, inOrder, paginate, table } from "./cards.js";
+import { element, notice } from "./dom.js";
 import { quote } from "./explore/influxql.js";
 import { counted } from "./format.js";
 import { DURATION, labelled, textInput } from "./forms.js";
 import { ManagedList, rowButton } from "./management.js";
+import { MeasurementsPage } from "./measurements.js";
+import { countColumn, countRows, countSeries } from "./sizes.js";
+import { TableOrder } from "./sorting.js";
 
 /**
  * A retention policy.
@@ -22,55 +25,140 @@ import { ManagedList, rowButton } from "./management.js";
  * @property {string} [drop_grace]
  */
 
-/** @type {import("./cards.js").TableColumn<DatabaseRecord>[]} */
-const COLUMNS = [
-  { title: "Name", kind: "wrap", cell: ({ name }) => element("a", { href: link("explore", name) }, name) },
-  { title: "Retention", cell: ({ retention }) => retention ?? "forever" },
-  { title: "Placement", cell: ({ placement }) => placement },
-  { title: "Sharded by", cell: ({ shard_by: tag }) => (tag ? `tag ${tag}` : "series") },
-  { title: "Cardinality", cell: ({ name }) => element("a", { href: link("databases", name) }, "Count series") },
-];
+/**
+ * `source` names it in queries. `policies` are all of its database. The counts are missing until they are asked for.
+ * @typedef {DatabaseRecord & {source: string, policies: DatabaseRecord[]}
+ *   & Partial<Record<"measurements" | "series" | "rows", number>>} DatabaseRow
+ */
+
+/** It outlasts a turn to the next page of the list. */
+const ORDER = new TableOrder();
 
 /** @type {import("./main.js").ConsolePage["mount"]} */
 export function mount(root, parameters, signal) {
-  const db = parameters.get("db");
-  if (db) return mountCardinality(root, db, parameters.get("match"), signal);
-  const actions = [element("button", { class: "primary", onclick: () => create(page) }, "Create database")];
-  /** @type {ManagedList} */
-  const page = new ManagedList(root, {
-    title: "Databases",
-    actions,
-    load: async () => [await databaseList(page, parameters, signal)],
-  });
-  void page.reload();
+  const [db, match] = [parameters.get("db"), parameters.get("match")];
+  if (!db) new DatabasesPage(root, parameters, signal);
+  else if (match === null) new MeasurementsPage(root, db, signal);
+  else mountCardinality(root, db, match, signal);
 }
 
-/**
- * @param {ManagedList} page
- * @param {URLSearchParams} parameters
- * @param {AbortSignal} signal
- * @returns {Promise<HTMLElement>}
- */
-async function databaseList(page, parameters, signal) {
-  /** @type {{databases: DatabaseRecord[]}} */
-  const { databases } = await requestJson("api/databases", { signal });
-  if (databases.length === 0) return element("p", { class: "card empty" }, "There are no databases that you may see.");
-  const { rows, footer } = paginate(databases, "#/databases", parameters);
-  const byDatabase = Map.groupBy(databases, ({ database }) => database);
-  /** @type {import("./cards.js").TableColumn<DatabaseRecord>} */
-  const actions = {
-    title: "Actions",
-    kind: "actions",
-    cell: (record) => [
-      rowButton("Set retention", `of ${record.name}`, () => setRetention(page, record)),
-      rowButton("Drop", record.name, () => drop(page, record, byDatabase.get(record.database) ?? [])),
-    ],
-  };
-  // A row that is kept keeps its listeners, so the key has all that they go by.
-  const keyOf = (/** @type {DatabaseRecord} */ record) =>
-    JSON.stringify([record, byDatabase.get(record.database)?.length]);
-  const remark = counted(databases.length, "retention policy", "retention policies");
-  return card("Retention and placement", remark, table([...COLUMNS, actions], rows, keyOf), footer);
+class DatabasesPage {
+  /** @type {DatabaseRow[]} */
+  #rows = [];
+  /** @type {HTMLElement} */
+  #countButton = element("button", { onclick: () => this.#count() }, "Count sizes");
+  /** @type {HTMLElement[]} */
+  #failures = [];
+  #parameters;
+  #signal;
+  /** @type {ManagedList} */
+  #list;
+
+  /**
+   * @param {HTMLElement} root
+   * @param {URLSearchParams} parameters
+   * @param {AbortSignal} signal
+   */
+  constructor(root, parameters, signal) {
+    this.#parameters = parameters;
+    this.#signal = signal;
+    const createButton = element("button", { class: "primary", onclick: () => create(this.#list) }, "Create database");
+    this.#list = new ManagedList(root, {
+      title: "Databases",
+      actions: [this.#countButton, createButton],
+      load: () => this.#load(),
+    });
+    ORDER.onChange = () => this.#list.show(this.#content());
+    this.#list.reload();
+  }
+
+  /** @returns {Promise<Node[]>} */
+  async #load() {
+    /** @type {{databases: DatabaseRecord[]}} */
+    const { databases } = await requestJson("api/databases", { signal: this.#signal });
+    const byDatabase = Map.groupBy(databases, ({ database }) => database);
+    this.#failures = [];
+    this.#rows = databases.map((record) => {
+      const policies = byDatabase.get(record.database) ?? [];
+      // A bare name stands for the default policy, which may be another.
+      const source = policies.length > 1 && record.policy ? `${record.database}/${record.policy}` : record.name;
+      return { ...record, source, policies };
+    });
+    return this.#content();
+  }
+
+  /** Counts the databases of this page, one query at a time. One that may not be read does not stop the others. */
+  async #count() {
+    if (this.#countButton.ariaDisabled) return;
+    Object.assign(this.#countButton, { ariaDisabled: "true", textContent: "Counting…" });
+    this.#failures = [];
+    for (const row of this.#page().rows) {
+      try {
+        const { counts, measurements } = await countSeries(row.source, this.#signal);
+        Object.assign(row, { measurements: measurements.length, series: counts.series, rows: undefined });
+        this.#list.show(this.#content());
+        let rows = 0;
+        for (const { name } of measurements) rows += (await countRows(row.source, name, this.#signal)).rows;
+        row.rows = rows;
+      } catch (error) {
+        if (this.#signal.aborted) return;
+        this.#failures.push(notice("warning", `"${row.name}" was not counted: ${messageOf(error)}`));
+      }
+      this.#list.show(this.#content());
+    }
+    Object.assign(this.#countButton, { ariaDisabled: null, textContent: "Count sizes" });
+  }
+
+  /** @returns {ReturnType<typeof paginate<DatabaseRow>>} */
+  #page() {
+    return paginate(inOrder(this.#columns(), this.#rows, ORDER), "#/databases", this.#parameters);
+  }
+
+  /** @returns {Node[]} */
+  #content() {
+    if (this.#rows.length === 0)
+      return [element("p", { class: "card empty" }, "There are no databases that you may see.")];
+    const { rows, footer } = this.#page();
+    // A row that is kept keeps its listeners, so the key has all that they go by.
+    const keyOf = (/** @type {DatabaseRow} */ row) => JSON.stringify([row.id, row.policies]);
+    const remark = counted(this.#rows.length, "retention policy", "retention policies");
+    const failures = this.#failures.map((failure) => failure.cloneNode(true));
+    return [
+      ...failures,
+      card("Size, retention and placement", remark, table(this.#columns(), rows, keyOf, ORDER), footer),
+    ];
+  }
+
+  /** @returns {import("./cards.js").TableColumn<DatabaseRow>[]} */
+  #columns() {
+    return [
+      {
+        title: "Name",
+        kind: "wrap",
+        cell: ({ name, source }) => element("a", { href: link("databases", source) }, name),
+        sortBy: ({ name }) => name,
+      },
+      countColumn("Measurements", ({ measurements }) => measurements),
+      countColumn("Series", ({ series }) => series),
+      countColumn("Rows", ({ rows }) => rows),
+      { title: "Retention", cell: ({ retention }) => retention ?? "forever" },
+      { title: "Placement", cell: ({ placement }) => placement, sortBy: ({ placement }) => placement },
+      { title: "Sharded by", cell: ({ shard_by: tag }) => (tag ? `tag ${tag}` : "series") },
+      {
+        title: "Actions",
+        kind: "actions",
+        cell: (row) => [
+          element(
+            "a",
+            { class: "quiet", href: link("explore", row.source), "aria-label": `Query ${row.name}` },
+            "Query",
+          ),
+          rowButton("Set retention", `of ${row.name}`, () => setRetention(this.#list, row)),
+          rowButton("Drop", row.name, () => drop(this.#list, row, row.policies)),
+        ],
+      },
+    ];
+  }
 }
 
 /**

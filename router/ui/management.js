@@ -35,7 +35,12 @@ export class ManagedList {
   }
 
   async reload() {
-    update(this.#content, await this.#load().catch(failureNotice));
+    this.show(await this.#load().catch(failureNotice));
+  }
+
+  /** @param {Child | Child[]} content */
+  show(content) {
+    update(this.#content, content);
   }
 
   /**

@@ -53,14 +53,17 @@ test("retention and placement are listed, and series are counted on request", as
   const lines = Array.from({ length: 6 }, (_, at) => `<b>"온도"\\,</b>,<i>=${at},site=${at % 2} v=1`);
   await harness.write("plant", [...lines, "small v=1"].join("\n"));
   const page = await harness.open("#/databases");
-  assert.match(await page.getByRole("row", { name: "plant" }).innerText(), /30d\s+default/);
+  assert.match(await page.getByRole("row", { name: "plant" }).innerText(), /–\s+30d\s+default/);
   await assertAccessible(page);
-  await tabTo(page.getByRole("link", { name: "Count series" }));
+  await press(page, "Count sizes");
+  await page.getByRole("row", { name: "plant 2 7 7 30d" }).waitFor();
+  await tabTo(page.getByRole("link", { name: "plant", exact: true }));
   await page.keyboard.press("Enter");
-  await page.getByText("7 series in 2 measurements").waitFor();
+  await page.getByText("7 series in 2 measurements · 7 rows").waitFor();
   const name = `<b>"온도",</b>`;
-  const cells = [name, "6", "small", "1", "<i>", name, "6", "site", name, "2"];
-  assert.deepEqual(await page.getByRole("cell").allTextContents(), cells);
+  await page.getByRole("row", { name: `${name} 6 6 20` }).waitFor();
+  const tags = page.getByRole("region", { name: "Values per tag" }).getByRole("cell");
+  assert.deepEqual(await tags.allTextContents(), ["<i>", name, "6", "site", name, "2"]);
   await assertAccessible(page);
 
   await page.getByRole("link", { name: "<i>" }).click();

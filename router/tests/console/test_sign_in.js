@@ -57,7 +57,7 @@ test("a reader opens a link, sees only its databases, and is told what needs the
     assert.match(await page.getByRole("alert").innerText(), /admin/);
   }
   await page.getByRole("link", { name: "Databases" }).click();
-  await page.getByRole("link", { name: "demo" }).waitFor();
+  await page.getByRole("link", { name: "demo", exact: true }).waitFor();
   assert.equal(await page.getByText("hidden").count(), 0);
 });
 
