@@ -1,6 +1,7 @@
 // Shows the page that the URL's fragment names, as in `#/explore?db=demo`.
 
 import * as cluster from "./cluster.js";
+import * as connect from "./connect.js";
 import * as databases from "./databases.js";
 import { element, notice } from "./dom.js";
 import * as explore from "./explore.js";
@@ -21,7 +22,9 @@ import * as tokens from "./tokens.js";
  */
 
 /** @type {Map<string, ConsolePage>} */
-const PAGES = new Map(Object.entries({ overview, cluster, explore, import: upload, databases, queries, jobs, tokens }));
+const PAGES = new Map(
+  Object.entries({ overview, cluster, explore, import: upload, connect, databases, queries, jobs, tokens }),
+);
 
 /** @type {{name: string, left: AbortController, listener: ParameterListener | void} | null} */
 let mounted = null;

@@ -43,6 +43,7 @@ const ASSETS: &[ConsoleAsset] = embed![
     "cluster/moves.js",
     "cluster/nodes.js",
     "cluster/status.js",
+    "connect.js",
     "console.css",
     "databases.js",
     "dialogs.js",
