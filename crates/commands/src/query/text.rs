@@ -98,7 +98,7 @@ async fn receive(
 
 /// Turns CSV into tables, one for each header. An empty line stands between them.
 pub(crate) fn tables(text: &[u8], is_one: bool) -> String {
-    tables_by(|headings, rows| table::render(headings, rows), text, is_one)
+    tables_by(table::render, text, is_one)
 }
 
 /// Like [`tables`], with a line for each value.
