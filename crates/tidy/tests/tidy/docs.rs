@@ -220,8 +220,8 @@ fn links_lead_to_headings_that_exist() {
     for page in tree::files().into_iter().filter(|file| file.path.ends_with(".md")) {
         let (folder, name) = page.path.rsplit_once('/').unwrap_or(("", &page.path));
         for (file, target) in links_to_headings(&page.text) {
-            let path = tree::root().join(folder).join(if file.is_empty() { name } else { file });
-            if !std::fs::read_to_string(path).is_ok_and(|text| has_heading(&text, target)) {
+            let path = format!("./{folder}/{}", if file.is_empty() { name } else { file });
+            if !has_heading(&tree::read(&path), target) {
                 found.push(format!("{}: {file}#{target}", page.path));
             }
         }
