@@ -28,6 +28,10 @@ pub struct ColumnMapping {
     pub time_columns: Vec<usize>,
     /// Other columns that could spell the time, and may tell apart rows which these do not.
     pub time_choices: Vec<FlagChoice>,
+    /// True if the first rows have dates without a time of day.
+    pub has_only_dates: bool,
+    /// True if a tag beside such dates seems to number the periods of a day.
+    pub has_period_tag: bool,
     pub(crate) time_layout: TimeLayout,
 }
 

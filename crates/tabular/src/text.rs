@@ -206,6 +206,8 @@ impl TextReader {
             if at == 0 {
                 self.mapping.time_columns = mapping.time_columns;
                 self.mapping.time_choices = mapping.time_choices;
+                self.mapping.has_only_dates = mapping.has_only_dates;
+                self.mapping.has_period_tag = mapping.has_period_tag;
             }
             columns.extend(mapping.columns);
             notes.extend(mapping.notes);

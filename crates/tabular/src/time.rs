@@ -18,7 +18,7 @@ use self::date_order::{DATE_ORDERS, DateCensus, ShortYears};
 pub(crate) use self::epoch::compact_date;
 use self::epoch::{EpochCensus, EpochNumber, NumberReading};
 use self::spelling::{SpelledDate, SpelledTime, SpelledZone};
-pub(crate) use self::spelling::{has_clock_mark, is_clock};
+pub(crate) use self::spelling::{has_clock_mark, is_clock, resembles_clock};
 use crate::reader::excerpt;
 use crate::{DateOrder, FlagChoice, TableReadError, TimeOptions};
 
@@ -108,9 +108,9 @@ fn single_instant(time: ParsedTime, clock: Option<LocalClock<'_>>, text: &str) -
     }
 }
 
-/// True for a date or a time of day.
+/// True for a date or a time of day, also if a word beside the clock is not known.
 pub fn is_time_text(text: &str) -> bool {
-    looks_like_time(text) || is_clock(text.trim())
+    looks_like_time(text) || resembles_clock(text.trim())
 }
 
 /// True for a time or a time of day that has an offset or a zone.

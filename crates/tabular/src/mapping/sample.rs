@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::time::parts::{first_month_of, without_midnight};
 use crate::time::zone::names_zone;
-use crate::time::{compact_date, fits_format, has_clock_mark, is_clock, looks_like_time};
+use crate::time::{compact_date, fits_format, has_clock_mark, looks_like_time, resembles_clock};
 use crate::value::is_missing;
 
 /// Rows at the start of a table by which its time is found.
@@ -67,7 +67,7 @@ impl ColumnSample {
         } else if self.mostly(looks_like_time) {
             let has_clock = |cell: &str| looks_like_time(cell) && has_clock_mark(without_midnight(cell));
             if self.values().any(has_clock) { CellContent::Timestamps } else { CellContent::Dates }
-        } else if self.mostly(|cell| is_clock(cell.split(['-', '–']).next().unwrap_or(cell))) {
+        } else if self.mostly(resembles_clock) {
             CellContent::Clocks
         } else {
             CellContent::Text

@@ -162,6 +162,19 @@ impl TimeSearch<'_> {
         self.contents[at] == CellContent::Dates || self.sources[at].sample.mostly(is_compact)
     }
 
+    /// Returns a tag that seems to number the periods of a day, such as its 48 half hours.
+    pub(super) fn period_tag(&self) -> Option<usize> {
+        self.tags.iter().copied().find(|at| {
+            let label = self.sources[*at].label.to_lowercase();
+            let is_named = ["period", "interval", "slot", "hour"].iter().any(|word| label.contains(word));
+            match self.contents[*at] {
+                CellContent::Whole(0..=1, 23..=25 | 46..=50 | 92..=100) => true,
+                CellContent::Whole(0.., ..=300) => is_named,
+                _ => false,
+            }
+        })
+    }
+
     /// False for a column with another value in each of many rows, such as the number of a record.
     fn repeats(&self, at: usize) -> bool {
         let values = self.sources[at].sample.values();
@@ -170,7 +183,7 @@ impl TimeSearch<'_> {
 
     /// Returns the column behind a time of day, if it says AM or PM.
     pub(super) fn half_of_day(&self, clock: usize) -> Option<(usize, TimePart)> {
-        let is_half = |cell: &str| crate::value::is_any_of(cell, &["am", "pm", "a.m.", "p.m."]);
+        let is_half = |cell: &str| crate::value::is_any_of(cell, &["am", "pm", "a.m.", "p.m.", "a. m.", "p. m."]);
         let has_half = self.free.contains(&(clock + 1)) && self.sources[clock + 1].sample.mostly(is_half);
         // Beside a clock of 24 hours, such a column says nothing new.
         let hour = |cell: &str| cell.split(':').next()?.rsplit([' ', 'T']).next()?.parse::<u8>().ok();

@@ -88,6 +88,16 @@ pub(super) fn find(
         let joined = list(&Vec::from_iter(columns.iter().map(|column| labels[column.0])));
         mapping.notes.push(format!("the time is made of the columns {joined}; --time-column changes that"));
     }
+    mapping.has_only_dates = match columns[..] {
+        [.., (_, TimePart::Day | TimePart::DayOfYear)] => true,
+        [(at, _)] => search.is_bare_date(at),
+        _ => false,
+    };
+    if let Some(at) = search.period_tag().filter(|_| mapping.has_only_dates) {
+        let label = excerpt(labels[at]);
+        mapping.notes.push(format!("each row has only its date as time: the tag {label} is not read as a time of day"));
+        mapping.has_period_tag = true;
+    }
     (mapping.time_columns, mapping.time_layout.parts) = columns.into_iter().unzip();
     Ok(())
 }
@@ -387,10 +397,12 @@ fn best_named(names: &str, among: &[usize], sources: &[SourceColumn]) -> Option<
     ranked.min().map(|(.., at)| at)
 }
 
-/// Looks up a label without its letter case, punctuation and unit, so that `Date/Time (UTC)` is `datetime`.
+/// Looks up a label without its letter case, punctuation, unit and offset, so that `Date/Time (UTC)` is `datetime`.
 fn rank(names: &str, label: &str) -> Option<usize> {
     let folded = label.split(['(', '[']).next()?.to_lowercase();
-    let words = folded.split(|character: char| !character.is_alphanumeric());
+    let offset =
+        ["gmt+", "gmt-", "utc+", "utc-", "gmt +", "gmt -", "utc +", "utc -"].iter().find_map(|zone| folded.find(zone));
+    let words = folded[..offset.unwrap_or(folded.len())].split(|character: char| !character.is_alphanumeric());
     let name = String::from_iter(words.filter(|word| !matches!(*word, "utc" | "gmt" | "s" | "ms" | "us" | "ns")));
     names.split(' ').position(|known| known == name)
 }

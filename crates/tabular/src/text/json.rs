@@ -9,6 +9,7 @@ mod services; // answers with a shape of their own
 mod values; // the elements of an array
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -21,8 +22,10 @@ use self::values::ValueSplitter;
 use super::input::TextInput;
 use super::record::{CellKind, Record, RecordSource, SourceEvent, TableHeader, holds_times};
 use super::{COLUMNS_MAX, check_count};
+use crate::mapping::time_column::is_time_name;
 use crate::mapping::{SAMPLE_ROWS, SourceColumn};
 use crate::reader::excerpt;
+use crate::time::looks_like_time;
 use crate::{ColumnRole, DecimalMark, ImportOptions, TableReadError};
 
 const DEPTH_MAX: usize = 16;
@@ -54,6 +57,8 @@ struct JsonDocument {
 struct JsonKeys {
     columns: Vec<SourceColumn>,
     indexes: Map<String, usize>,
+    /// The labels of the columns that have arrays with times.
+    nested_tables: BTreeSet<String>,
     has_fields_object: bool,
     is_complete: bool,
 }
@@ -104,6 +109,7 @@ impl JsonSource {
                 column.declared = Some(ColumnRole::Measurement);
             }
         }
+        source.keys.nested_tables.retain(|label| !options.ignore.iter().any(|name| name.eq_ignore_ascii_case(label)));
         source.keys.is_complete = true;
         Ok(source)
     }
@@ -187,7 +193,14 @@ impl RecordSource for JsonSource {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.input.note().into_iter().chain(self.document.iter().flat_map(|document| document.notes.clone())).collect()
+        let nested = self.keys.nested_tables.iter().map(|label| {
+            let label = excerpt(label);
+            format!(
+                "column {label} has arrays with times, which stay text; to get rows, take them out first, as with jq"
+            )
+        });
+        let of_document = self.document.iter().flat_map(|document| document.notes.clone());
+        self.input.note().into_iter().chain(of_document).chain(nested).collect()
     }
 
     fn usual_mark(&self) -> Option<DecimalMark> {
@@ -239,7 +252,13 @@ impl JsonKeys {
                         .map_err(|_| format!("the value of {} is not valid Unicode", excerpt(&label)))?;
                     self.put(&label, &text, CellKind::String, record)?;
                 }
-                Some(b'[') => self.put(&label, value, CellKind::String, record)?,
+                Some(b'[') => {
+                    let is_time = |text: &str| is_time_name(text) || looks_like_time(text);
+                    if !self.is_complete && !self.nested_tables.contains(&*label) && value.split('"').any(is_time) {
+                        self.nested_tables.insert(label.to_string());
+                    }
+                    self.put(&label, value, CellKind::String, record)?;
+                }
                 Some(b'n') => self.put(&label, "", CellKind::Bare, record)?,
                 _ => self.put(&label, value, CellKind::Literal, record)?,
             }

@@ -27,6 +27,10 @@ pub(super) struct TableMargins {
     below: Option<(u64, u64)>,
     /// The text between tables that follow each other.
     between: Vec<(u64, u64)>,
+    /// The last line that has no time and is no remark.
+    last_bad_line: u64,
+    /// The first lines of the texts below rows that have such lines within them.
+    texts_with_bad_lines: Set<u64>,
     /// Hashes of the lines above.
     repeatable: Set<u64>,
     /// True if the current table has a row.
@@ -81,8 +85,11 @@ impl TableMargins {
     pub(super) fn observe_other(&mut self, record: &Record, time_column: Option<usize>) {
         self.first_other.get_or_insert(record.line);
         if !is_remark(record, time_column) {
+            self.last_bad_line = record.line;
             return;
         }
+        let first = self.below.map(|(first, _)| first).filter(|first| *first < self.last_bad_line);
+        self.texts_with_bad_lines.extend(first.filter(|_| self.texts_with_bad_lines.len() < TABLES_MAX));
         match self.rows {
             None => self.above = self.first_other.map(|first| (first, record.line)),
             Some(_) => self.below = Some(extended(self.below, record.line)),
@@ -111,6 +118,9 @@ impl TableMargins {
         ];
         places.into_iter().filter(|_| self.rows.is_some()).filter_map(|(lines, place)| match lines? {
             (first, last) if first == last => Some(format!("the text {place} is skipped: line {first}")),
+            (first, last) if self.texts_with_bad_lines.contains(&first) => Some(format!(
+                "the text {place} is skipped: lines {first} to {last}, except those that may be damaged rows"
+            )),
             (first, last) => Some(format!("the text {place} is skipped: lines {first} to {last}")),
         })
     }

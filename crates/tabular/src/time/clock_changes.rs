@@ -36,6 +36,8 @@ pub(crate) struct ClockChanges {
     choice: Option<AmbiguousTime>,
     /// True if the choice holds even where the order of rows tells.
     ignores_order: bool,
+    /// The offset of the zone without its summer time, if it is known.
+    winter_offset: Option<&'static str>,
     /// The last time of each series.
     last: Map<u64, i64>,
     steps: StepCounts,
@@ -84,7 +86,8 @@ impl ClockChanges {
     pub(crate) fn new(options: &ImportOptions) -> Self {
         let choice = options.time.ambiguous;
         let picks_instant = matches!(choice, Some(AmbiguousTime::Earlier | AmbiguousTime::Later));
-        Self { choice, ignores_order: picks_instant && options.allows_overwrites, ..Self::default() }
+        let winter_offset = options.time.zone.as_deref().and_then(super::zone::winter_offset);
+        Self { choice, winter_offset, ignores_order: picks_instant && options.allows_overwrites, ..Self::default() }
     }
 
     /// Takes note of a row. One without values shows the order, but needs no decision.
@@ -141,6 +144,9 @@ impl ClockChanges {
                 // A clock that was set late shows the skipped hour in the time from before the change.
                 let instants = if repeated.count == 0 { &instants[1..] } else { &instants[..] };
                 let choices = instants.iter().chain([&AmbiguousTime::Skip]).copied().map(FlagChoice::AmbiguousTime);
+                // A clock that shows the skipped hour, and repeats none, may have no summer time.
+                let is_fixed = self.impossible.count > 0 && self.hours.values().all(|hour| hour.second_pass.is_none());
+                let choices = choices.chain(self.winter_offset.filter(|_| is_fixed).map(FlagChoice::TimeZone));
                 return Err(TableReadError::ambiguous(format!("line {line}: {fault}"), remedy, choices));
             }
         }

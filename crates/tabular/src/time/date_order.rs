@@ -20,7 +20,7 @@ const TRAVEL_FACTOR: u64 = 20;
 /// Findings about the dates whose order is open. Each text describes the first cell of its kind, with its line.
 #[derive(Default, Debug)]
 pub(super) struct DateCensus {
-    /// True if one of them has other separators than dots, with which the month never comes first.
+    /// True if one of them has other separators than dots, with which the month rarely comes first.
     has_undotted: bool,
     /// A date that has several readings.
     ambiguous: Option<String>,
@@ -77,6 +77,7 @@ impl DateCensus {
         if let Some(preferred) = self.preferred.filter(|order| fitting.contains(&(*order as usize))) {
             fitting = vec![preferred as usize];
         }
+        let mut offered = fitting.clone();
         if fitting[0] == DateOrder::DayFirst as usize && !self.has_undotted {
             fitting.retain(|at| *at != DateOrder::MonthFirst as usize);
         }
@@ -90,8 +91,8 @@ impl DateCensus {
             open = fitting;
         }
         if let Some(date) = open[1..].iter().find_map(|other| doubt(open[0], *other)) {
-            open.sort_by_key(|at| self.readings[*at].jumps);
-            let choices = open.iter().map(|at| FlagChoice::DateOrder(DATE_ORDERS[*at]));
+            offered.sort_by_key(|at| (self.readings[*at].jumps, !open.contains(at)));
+            let choices = offered.iter().map(|at| FlagChoice::DateOrder(DATE_ORDERS[*at]));
             return Err(TableReadError::ambiguous(format!("the date {date} is ambiguous"), REMEDY, choices));
         }
         if self.ambiguous.is_some() {

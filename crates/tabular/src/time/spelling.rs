@@ -152,9 +152,12 @@ impl<'a> SpelledTime<'a> {
         Some(Self::known(week.date().to_datetime(Time::midnight()), SpelledZone::Local))
     }
 
-    /// Reads the start of an interval such as `04.03.2026 10:00 - 04.03.2026 10:15`.
+    /// Reads the start of an interval such as `04.03.2026 10:00 - 04.03.2026 10:15`. ISO 8601 has a slash there.
     fn parse_interval(text: &'a str) -> Option<Self> {
-        let (start, end) = text.split_once(" - ")?;
+        let (start, end) = [" - ", " – ", " to "]
+            .iter()
+            .find_map(|mark| text.split_once(mark))
+            .or_else(|| text.split_once('/').filter(|(start, _)| start.contains('T')))?;
         Self::parse_instant(start).filter(|_| is_clock(end) || Self::parse_instant(end).is_some())
     }
 
@@ -228,6 +231,12 @@ impl<'a> TimeParts<'a> {
         self.is_dotted |= self.numbers.is_empty() && rest.starts_with('.');
         if digits.len() == 8 {
             self.numbers.extend([&digits[..4], &digits[4..6], &digits[6..]]);
+            // As in `20260304:1030`.
+            if let Some((clock, rest)) = rest.strip_prefix(':').map(split_digits).filter(|(clock, _)| clock.len() == 4)
+            {
+                set_once(&mut self.clock, split_clock(&clock[..2], &format!(":{}", &clock[2..]))?.0)?;
+                return (self.numbers.len() == 3).then_some(rest);
+            }
         } else {
             self.numbers.push(digits);
         }
@@ -244,6 +253,8 @@ impl<'a> TimeParts<'a> {
             "am" | "a.m" | "오전" | "午前" | "上午" => set_once(&mut self.is_afternoon, false)?,
             "pm" | "p.m" | "오후" | "午後" | "下午" => set_once(&mut self.is_afternoon, true)?,
             "a" | "p" if self.clock.is_some() => set_once(&mut self.is_afternoon, folded == "p")?,
+            // The end of `p. m.`
+            "m" if self.is_afternoon.is_some() => {}
             "z" | "utc" | "gmt" => self.is_utc = true,
             other if FILLERS.contains(&other) || abbreviates(other, WEEKDAYS) => {}
             _ => match (months.next(), months.next()) {
@@ -290,6 +301,16 @@ impl<'a> TimeParts<'a> {
 /// True for a time of day without a date, such as `9:30` or `09:30:00 PM`.
 pub(crate) fn is_clock(text: &str) -> bool {
     has_clock_mark(text) && SpelledTime::parse_instant(&format!("2000/01/01 {text}")).is_some()
+}
+
+/// True for a time of day, the start of an interval, or a clock beside a short word that is not known, as `3:00 odp.`.
+pub(crate) fn resembles_clock(text: &str) -> bool {
+    const DURATION_UNITS: &[&str] = &["h", "hr", "hrs", "hours", "std", "m", "min", "mins", "s", "sec"];
+    let start = text.split(['-', '–']).next().unwrap_or(text);
+    let clock = start
+        .trim_matches(|character: char| character.is_alphabetic() || character.is_whitespace() || character == '.');
+    let word = || String::from_iter(start.chars().filter(|character| character.is_alphabetic()));
+    is_clock(start) || is_clock(clock) && word().chars().count() <= 5 && !is_any_of(&word(), DURATION_UNITS)
 }
 
 /// True if a text has a colon, or the `h` of `14h30`.

@@ -37,6 +37,11 @@ pub fn zones_that_repeat(nanos: i64) -> Vec<&'static str> {
     names
 }
 
+/// Returns the offset that a common zone has in winter.
+pub(super) fn winter_offset(name: &str) -> Option<&'static str> {
+    SEASONAL_ZONES.iter().find(|zone| zone.1 == name).map(|zone| zone.2[0])
+}
+
 /// Finds a zone by its IANA name or its offset.
 pub(crate) fn find_zone(name: &str) -> Result<TimeZone, TableReadError> {
     let zone = match split_offset(name.strip_prefix("UTC").unwrap_or(name)) {
@@ -97,6 +102,16 @@ pub(crate) fn zones_to_choose(label: &str) -> Vec<&'static str> {
         }
     }
     zones
+}
+
+/// True if a text mentions a time zone, even if it does not say which.
+pub(crate) fn speaks_of_zone(text: &str) -> bool {
+    const PHRASES: &str = "timezone zeitzone tijdzone fuseauhoraire zonahoraria fusoorario utcoffset gmtoffset \
+                           localtime standardtime daylighttime";
+    let letters = String::from_iter(label_words(text)).to_lowercase();
+    PHRASES.split(' ').any(|phrase| letters.contains(phrase))
+        || label_words(text).any(|word| word.eq_ignore_ascii_case("tz"))
+        || !zones_to_choose(text).is_empty()
 }
 
 fn label_words(label: &str) -> impl Iterator<Item = &str> {

@@ -8,7 +8,7 @@ use super::{header, skip_to, unnamed_label};
 use crate::mapping::{SAMPLE_ROWS, SourceColumn};
 use crate::text::input::TextInput;
 use crate::text::record::{CellKind, Record, holds_times};
-use crate::time::zone::zone_in_label;
+use crate::time::zone::{speaks_of_zone, zone_in_label};
 use crate::{ColumnRole, FlagChoice, ImportOptions, TableReadError};
 
 /// The way in which one file is written.
@@ -122,10 +122,8 @@ impl CsvDialect {
         if at > 0 {
             self.notes.push(format!("the text above line {} is skipped; --skip-lines changes that", first.line));
         }
-        let zone =
-            sample.records[..at].iter().find_map(|above| Some((above.line, above.texts().find_map(zone_in_label)?)));
-        if let Some((line, zone)) = zone.filter(|_| options.time.zone.is_none() && flavor == CsvFlavor::Plain) {
-            self.notes.push(format!("line {line} names a zone; if the times are local to it, add --time-zone {zone}"));
+        if options.time.zone.is_none() && flavor == CsvFlavor::Plain {
+            self.notes.extend(zone_note(&sample.records[..at]));
         }
         if flavor == CsvFlavor::Plain {
             self.describe_columns(sample, at, options);
@@ -180,6 +178,16 @@ impl CsvFlavor {
         };
         starts.iter().any(|start| record.texts().take(start.len()).eq(start.iter().copied()))
     }
+}
+
+/// Returns a note on the first of the skipped lines that names a zone, or else speaks of one.
+fn zone_note(skipped: &[Record]) -> Option<String> {
+    let named = skipped.iter().find_map(|above| Some((above.line, above.texts().find_map(zone_in_label)?)));
+    if let Some((line, zone)) = named {
+        return Some(format!("line {line} names a zone; if the times are local to it, add --time-zone {zone}"));
+    }
+    let line = skipped.iter().find(|above| speaks_of_zone(&Vec::from_iter(above.texts()).join(" ")))?.line;
+    Some(format!("line {line} speaks of a time zone; if local times are read as UTC, add --time-zone"))
 }
 
 /// Consumes a first line such as `sep=;`, by which a file tells Excel its delimiter.

@@ -1,10 +1,11 @@
 //! Mends headers that do not name each column once: those spread over several rows, and those that lack a cell.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::mapping::time_column::is_time_name;
 use crate::text::record::{CellKind, Record, holds_times};
-use crate::time::{is_clock, looks_like_time};
+use crate::time::{is_clock, is_time_text, looks_like_time};
 
 /// A header that differs from the line in the file.
 pub(super) struct MendedHeader {
@@ -38,7 +39,9 @@ pub(super) fn mend(records: &[Record], at: usize, usual_cells: usize, is_aligned
         mended.labels = labels;
     } else if lacks_one {
         add_row_names(&mut mended, rows)?;
-    } else if let Some(names) = names_from_above(&records[..at], header) {
+    } else if let Some(names) =
+        names_above_units(&records[..at], header, row).or_else(|| names_from_above(&records[..at], header))
+    {
         mended.labels = names;
         mended.note = Some("the names of the columns are taken from the lines above the header");
     }
@@ -107,6 +110,28 @@ fn names_from_above(above: &[Record], header: &Record) -> Option<Vec<String>> {
     }
     let name = |at: usize| Vec::from_iter(levels.iter().map(|level| level.get(at))).join("_");
     Some((0..width).map(|at| if at < named { header.get(at).to_owned() } else { name(at) }).collect())
+}
+
+/// Returns the labels of a header that has only units beside the time. Of the lines above it, the one with the most
+/// distinct words names the columns.
+fn names_above_units(above: &[Record], header: &Record, row: &Record) -> Option<Vec<String>> {
+    const UNITS: &str = "W kW MW Wh kWh MWh V A Hz VA var % °C °F K Pa hPa bar m/s mm W/m2 W/m² s h";
+    let width = header.cells.len();
+    let (times, values): (Vec<_>, Vec<_>) = (0..width).partition(|at| is_time_text(row.get(*at)));
+    let units = Vec::from_iter(values.iter().copied().filter(|at| !header.get(*at).is_empty()));
+    let is_name = |cell: &str| cell.contains(char::is_alphabetic);
+    let names_units = |line: &&Record| {
+        // Without brackets, `V` may be a name, below details that have titles of their own.
+        let has_title = times.iter().any(|at| !line.get(*at).is_empty());
+        let is_unit = |label: &str| {
+            label.starts_with(['[', '(']) && label.ends_with([']', ')'])
+                || !has_title && UNITS.split(' ').any(|unit| unit == label)
+        };
+        !units.is_empty() && units.iter().all(|at| is_unit(header.get(*at)) && is_name(line.get(*at)))
+    };
+    let lines = above.iter().rev().take_while(|line| line.cells.len() == width).filter(names_units);
+    let names = lines.min_by_key(|line| Reverse(BTreeSet::from_iter(values.iter().map(|at| line.get(*at))).len()))?;
+    Some((0..width).map(|at| if times.contains(&at) { header } else { names }.get(at).to_owned()).collect())
 }
 
 /// Numbers the labels that an earlier column has too. Returns the first one that it has changed.

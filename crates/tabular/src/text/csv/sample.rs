@@ -143,8 +143,13 @@ impl CsvSample {
         }
         let above_dates = self.first_dated_row().and_then(|row| {
             let width = self.records[row].cells.len();
-            // Details above a table often end with an empty line.
-            let is_apart = |at: &usize| self.records[at - 1].line + 1 < self.records[*at].line;
+            // Details above a table often end with an empty line, or with a rule that underlines no header.
+            let is_rule = |cell: &str| cell.chars().all(|mark| "=-_*".contains(mark));
+            let is_apart = |at: &usize| {
+                let before = &self.records[at - 1];
+                let may_underline = *at < 2 || self.records[at - 2].cells.len() + 1 >= width;
+                before.line + 1 < self.records[*at].line || !may_underline && before.texts().all(is_rule)
+            };
             let block = (1..row).rev().find(is_apart).unwrap_or(0);
             let rank = |at: usize| {
                 let (fits, naming, words) = self.rank_as_header(at, width, options)?;
