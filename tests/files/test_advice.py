@@ -117,3 +117,33 @@ def test_a_column_for_each_year_becomes_rows(files):
     assert "5 points stored" in files.load("m.csv --batch-lines 2").stdout
     stored = sorted((row["country"], row["time"][:4], row["value"]) for row in files.rows())
     assert stored == [("a", "2001", 1), ("a", "2002", 2), ("a", "2003", 3), ("b", "2001", 4), ("b", "2003", 6)]
+
+
+@pytest.mark.parametrize("other", ["10:{:02}", "2025-02-01 10:{:02}", "10:{:02}-11:00", "1{}"])
+def test_times_and_readings_are_not_advised_as_tags(files, other):
+    hours = [1, 2, 3, 3, 4, 4, 5]
+    rows = "".join(f"2025-01-13 0{hour}:00,{other.format(row)},{row}.5\n" for row, hour in enumerate(hours))
+    advice = advice_for(files, files.save("m.csv", "time,other,v\n" + rows))
+    assert advice
+    assert not any("--tags" in command.words for command in advice)
+
+
+def test_periods_as_a_tag_are_said_to_leave_only_the_date(files):
+    rows = "".join(f"2025-10-{day},{period},{period}.5\n" for day in (26, 27) for period in range(1, 49))
+    name = files.save("m.csv", "date,code,v\n" + rows)
+    assert advice_for(files, name)[0].outcome.startswith("gives each row only its date as time, stores 96 rows")
+    assert "autumn" not in files.load(name, code=3).stderr
+    assert "only its date as time" in files.load(f"{name} --tags code").stderr
+
+
+def test_an_advised_encoding_shows_the_names(files):
+    files.shell(r"printf 'time,\223\144\227\315\201\151\201\152\n2025-01-13,1\n' > m.csv")
+    outcomes = [advice.outcome for advice in advice_for(files, "m.csv")]
+    assert any(outcome.startswith('reads names such as "電力（）"') for outcome in outcomes)
+
+
+def test_a_clock_that_shows_the_skipped_hour_is_offered_an_offset(files):
+    files.save("m.csv", "time,v\n" + "".join(f"2025-03-09 0{hour}:00,{hour}.5\n" for hour in range(5)))
+    first = advice_for(files, "m.csv --time-zone America/New_York")[0]
+    assert first.words.endswith("--time-zone=-05:00")
+    assert first.outcome == "assumes that the clock never changes, stores 5 rows in 1 series, and loses nothing"

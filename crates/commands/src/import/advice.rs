@@ -7,7 +7,7 @@ use meridian_env::Instant;
 use meridian_tabular::{AmbiguousTime, FlagChoice, ImportOptions};
 use serde_json::json;
 
-use super::check::{ImportInputs, ImportRefusal};
+use super::check::{CheckedTables, ImportInputs, ImportRefusal};
 use super::tally::ImportTally;
 use super::uploaded::print_event;
 use crate::failure::CliError;
@@ -24,6 +24,8 @@ struct Solution {
     flags: Vec<FlagChoice>,
     /// `None` if they were not tried.
     tally: Option<ImportTally>,
+    /// The first labels that are not ASCII, as these flags read them.
+    labels: Vec<String>,
 }
 
 /// Returns the error of a refusal, with the commands that would load the input. `arguments` are those of this process.
@@ -73,7 +75,7 @@ pub(super) fn with_event(inputs: ImportInputs<'_>, options: &ImportOptions, refu
 fn solutions(inputs: ImportInputs<'_>, options: &ImportOptions, choices: &[FlagChoice]) -> Vec<Solution> {
     let mut solutions = solve(inputs, options, choices, &[], inputs.env.clock.now() + TRIALS_MAX);
     let most = solutions.iter().filter_map(|solution| solution.tally).map(|tally| tally.series).max();
-    for Solution { flags, tally } in &mut solutions {
+    for Solution { flags, tally, .. } in &mut solutions {
         if let Some(tally) = tally.as_mut().filter(|_| flags.contains(&FlagChoice::AllowOverwrites)) {
             tally.lost_series = most.unwrap_or_default().saturating_sub(tally.series);
         }
@@ -103,17 +105,27 @@ fn solve(
         choice.apply(&mut options);
         let flags = [chosen, std::slice::from_ref(choice)].concat();
         if inputs.env.clock.now() >= deadline {
-            solutions.push(Solution { flags, tally: None });
+            solutions.push(Solution { flags, tally: None, labels: Vec::new() });
             continue;
         }
-        match inputs.check(&options).map(|checked| ImportTally::count(inputs, checked).ok()) {
+        let checked = inputs.check(&options);
+        let labels = checked.as_ref().map(encoded_labels).unwrap_or_default();
+        match checked.map(|checked| ImportTally::count(inputs, checked).ok()) {
             Ok(Some(tally)) if tally.refuses_many_rows() && *choice != FlagChoice::AllowOverwrites => {}
-            Ok(tally) => solutions.push(Solution { flags, tally }),
+            Ok(tally) => solutions.push(Solution { flags, tally, labels }),
             Err(next) => solutions.extend(solve(inputs, &options, &next.choices, &flags, deadline).into_iter().take(1)),
         }
     }
-    solutions
-        .sort_by_key(|Solution { flags, tally }| (loss_of(flags), tally.map_or(u64::MAX, |tally| tally.lost_rows())));
+    // Another zone than the given one is advised only if it alone keeps all rows.
+    let replaces_zone = |solution: &Solution| {
+        let mut added = solution.flags[chosen.len()..].iter();
+        options.time.zone.is_some() && added.any(|flag| matches!(flag, FlagChoice::TimeZone(_)))
+    };
+    let zone_fits = solutions.iter().any(|solution| !replaces_zone(solution) && !solution.gives_up_rows());
+    solutions.retain(|solution| !replaces_zone(solution) || !zone_fits && !solution.gives_up_rows());
+    solutions.sort_by_key(|Solution { flags, tally, .. }| {
+        (loss_of(flags), tally.map_or(u64::MAX, |tally| tally.lost_rows()))
+    });
     // A choice that needs overwrites as well is left out if another needs none, or if it only moves the time.
     let has_better = solutions.iter().any(|solution| !solution.flags.contains(&FlagChoice::AllowOverwrites));
     let allows_directly = choices.contains(&FlagChoice::AllowOverwrites);
@@ -124,6 +136,12 @@ fn solve(
     });
     solutions.truncate(COMMANDS_MAX);
     solutions
+}
+
+/// Quotes the first labels that show if the encoding is right.
+fn encoded_labels(checked: &CheckedTables) -> Vec<String> {
+    let columns = checked.open.iter().flat_map(|(_, reader)| &reader.mapping().columns);
+    columns.filter(|column| !column.label.is_ascii()).take(2).map(|column| format!("{:?}", column.label)).collect()
 }
 
 impl Solution {
@@ -138,7 +156,14 @@ impl Solution {
         let drops_columns = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Ignore(_)));
         let part = if is_part { "reads only this part of the file, " } else { "" };
         let columns = if drops_columns { "leaves out these columns, " } else { "" };
-        format!("{part}{columns}{}", tally.describe())
+        let has_encoding = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Encoding(_)));
+        let names = match has_encoding && !self.labels.is_empty() {
+            true => format!("reads names such as {}, ", self.labels.join(" and ")),
+            false => String::new(),
+        };
+        let is_offset = |flag: &FlagChoice| matches!(flag, FlagChoice::TimeZone(zone) if zone.starts_with(['+', '-']));
+        let clock = if self.flags.iter().any(is_offset) { "assumes that the clock never changes, " } else { "" };
+        format!("{part}{names}{clock}{columns}{}", tally.describe())
     }
 }
 

@@ -48,6 +48,8 @@ pub(super) struct CheckedTables {
     pub(super) open: Vec<(usize, TableReader)>,
     pub(super) overwrites: Overwrites,
     pub(super) time_choices: Vec<FlagChoice>,
+    /// True if a table has times of day.
+    pub(super) has_clocks: bool,
 }
 
 /// A refusal of the input, which other flags may lift.
@@ -91,6 +93,7 @@ impl ImportInputs<'_> {
                 None => self.tables(options).nth(1).is_none(),
             };
             are_distinct &= is_alone && reader.has_distinct_times();
+            checked.has_clocks |= !reader.mapping().has_only_dates;
             if checked.time_choices.is_empty() {
                 checked.time_choices.clone_from(&reader.mapping().time_choices);
             }
@@ -176,7 +179,7 @@ impl ImportInputs<'_> {
         let mut report = checked.overwrites.report(self.names).expect("a conflict has a first row");
         report.suggested_tags = options.tags.iter().filter(|_| !tags.is_empty()).chain(&tags).cloned().collect();
         let is_shifted = matches!(options.time.ambiguous, Some(AmbiguousTime::Earlier | AmbiguousTime::Later));
-        let first = checked.overwrites.first.filter(|_| options.time.zone.is_none());
+        let first = checked.overwrites.first.filter(|_| options.time.zone.is_none() && checked.has_clocks);
         let zones = first.map(|first| zones_that_repeat(first.time)).unwrap_or_default();
         let mut choices = Vec::from_iter(zones.into_iter().map(FlagChoice::TimeZone));
         choices.extend(checked.time_choices.iter().cloned());
@@ -204,7 +207,10 @@ impl ImportInputs<'_> {
                 field.could_be_tag() && (is_first || CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes)
             }
             None if field.is_named_as_id() => field.could_be_tag(),
-            None => field.has_few_values() && 4 * field.conflicts >= field.rows,
+            None => {
+                let repeats = field.distinct_values() as u64 <= field.rows / 2;
+                field.has_few_values() && if repeats { 4 } else { 2 } * field.conflicts >= field.rows
+            }
         };
         let tagged = self.add_tags(checked, &is_likely)?;
         if tagged.overwrites.conflicts == 0 {
@@ -226,7 +232,7 @@ impl ImportInputs<'_> {
         let mut best: Option<CheckedTables> = None;
         for _ in 0..TAGS_MAX {
             let CheckedTables { options, overwrites, .. } = best.as_ref().unwrap_or(start);
-            let fields = overwrites.fields.iter().filter(|field| field.conflicts > 0);
+            let fields = overwrites.fields.iter().filter(|field| field.conflicts > 0 && !is_time_or_reading(field));
             let mut fields = Vec::from_iter(fields.filter(|field| is_eligible(field, best.is_none())));
             let most = fields.iter().map(|field| field.conflicts).max().unwrap_or_default();
             fields.sort_by_key(|field| Reverse(rank_as_tag(field, most)));
@@ -258,9 +264,15 @@ fn rank_as_tag(field: &FieldProfile, most: u64) -> impl Ord {
     }
 }
 
+/// True for text that is a time or a number with a fraction. As a tag, it would hide that rows have a wrong time.
+fn is_time_or_reading(field: &FieldProfile) -> bool {
+    let is_fraction = |text: &str| text.contains(['.', ',']) && text.replace(',', ".").parse::<f64>().is_ok();
+    field.first_text.as_deref().is_some_and(|text| is_time_text(text) || is_fraction(text) && !field.is_named_as_id())
+}
+
 /// True for text that names something, unless the measurement has it as a field already.
 fn is_evident_tag(field: &FieldProfile, options: &ImportOptions) -> bool {
-    field.first_text.as_deref().is_some_and(|text| !is_time_text(text))
+    field.first_text.is_some()
         && CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes
         && field.has_few_values()
         && options.stored_type(&field.measurement, &field.name).is_none()
