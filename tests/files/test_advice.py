@@ -97,6 +97,13 @@ def test_stored_rows_with_other_text_get_a_warning(files):
         assert "--tags site" in warning
 
 
+def test_stored_rows_with_other_clocks_are_not_advised_a_tag(files):
+    files.load(files.save("m.csv", "day,taken,v\n2025-01-13,08:00,1\n"))
+    warning = files.load(files.save("m.csv", "day,taken,v\n2025-01-13,09:00,2\n")).stderr
+    assert "with it in --time-column" in warning
+    assert "--tags" not in warning
+
+
 def test_a_field_gets_another_type_as_the_note_says(files):
     files.load(files.save("m.json", '{"time":"2025-01-13T00:00:00Z","value":"12"}'))
     assert 'DROP MEASUREMENT "m"' in files.load("m.json --types value=float", code=3).stderr

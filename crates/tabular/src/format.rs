@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use crate::time::looks_like_time;
+
 /// First bytes of an xls workbook, and of other files of old office suites.
 pub(crate) const COMPOUND_FILE_MAGIC: [u8; 8] = *b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
 
@@ -123,7 +125,9 @@ impl FileFormat {
         if lines.clone().find(|line| line.contains('=')).is_some_and(looks_like_point) {
             return Self::LineProtocol;
         }
-        if has_aligned_columns(lines.clone()) {
+        // Details such as `Model=7` may stand above the rows of a table.
+        let is_dated = |line: &str| !line.contains('=') && line.split([',', ';', '\t', '|', ' ']).any(looks_like_time);
+        if has_aligned_columns(lines.clone()) || lines.clone().any(is_dated) {
             return Self::Csv;
         }
         let mut above = lines.take_while(|line| !line.contains('='));
@@ -183,6 +187,7 @@ mod tests {
             ("-", "# a, b\nCREATE DATABASE \"a,b\"\nm,a=b v=1\nx,y", LineProtocol),
             ("-", "Title\n\ntime;v\n1;a=b", Csv),
             ("a.zst", "date  v\n2026-03-04  1", Csv),
+            ("a.txt", "Model=X\nSerial=1\nUnit=C\n\nDate,v\n2026-03-04 10:00,1", Csv),
             ("a.csv", "PK\x03\x04", Workbook),
             ("-", "sep=;\ntime;v", Csv),
             ("-", "\u{feff}{ \"time\":1}", JsonLines),

@@ -22,6 +22,8 @@ pub struct ColumnMapping {
     pub measurement: Option<String>,
     /// The columns, in the order of the file.
     pub columns: Vec<MappedColumn>,
+    /// The sheet that is read, if the workbook has others.
+    pub sheet: Option<String>,
     /// Assumptions that the user should see.
     pub notes: Vec<String>,
     /// Indexes of the columns whose cells together spell the time.
@@ -30,8 +32,8 @@ pub struct ColumnMapping {
     pub time_choices: Vec<FlagChoice>,
     /// True if the first rows have dates without a time of day.
     pub has_only_dates: bool,
-    /// True if a tag beside such dates seems to number the periods of a day.
-    pub has_period_tag: bool,
+    /// True if a column beside such dates has times of day, or is a tag that seems to number the periods of a day.
+    pub omits_time_of_day: bool,
     pub(crate) time_layout: TimeLayout,
 }
 

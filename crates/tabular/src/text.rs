@@ -94,6 +94,7 @@ impl TextReader {
         let mut reader = reader.map_err(|error| sheet.offer_others(error))?;
         let notes = sheet.notes(&reader.mapping);
         reader.mapping.notes.splice(..0, notes);
+        reader.mapping.sheet = sheet.name_among_others();
         reader.open = Box::new(open);
         Ok(reader)
     }
@@ -128,9 +129,14 @@ impl TextReader {
             mapping: ColumnMapping::default(),
             has_distinct_times: false,
         };
-        reader.observe(options)?;
+        reader.observe(options).map_err(|error| match (error, reader.source.further_tables()) {
+            (TableReadError::Ambiguous { message, remedy, choices }, Some(advice)) => {
+                TableReadError::ambiguous(message, format!("{remedy}; {advice}"), choices)
+            }
+            (error, _) => error,
+        })?;
         let mut notes = reader.source.notes();
-        notes.extend(reader.margins.notes());
+        notes.extend(reader.margins.notes(reader.source.header_remark()));
         if reader.choose_types(options)? {
             reader.source = reader.source.restart(open()?);
             reader.review()?;
@@ -207,7 +213,7 @@ impl TextReader {
                 self.mapping.time_columns = mapping.time_columns;
                 self.mapping.time_choices = mapping.time_choices;
                 self.mapping.has_only_dates = mapping.has_only_dates;
-                self.mapping.has_period_tag = mapping.has_period_tag;
+                self.mapping.omits_time_of_day = mapping.omits_time_of_day;
             }
             columns.extend(mapping.columns);
             notes.extend(mapping.notes);

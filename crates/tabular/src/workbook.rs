@@ -86,6 +86,11 @@ impl SheetText {
         [others, merged, empty].into_iter().flatten().collect()
     }
 
+    /// Returns the name, if the workbook has other sheets.
+    pub(crate) fn name_among_others(&self) -> Option<String> {
+        (!self.others.is_empty()).then(|| self.name.clone())
+    }
+
     /// Adds the other sheets to the remedy of a refusal that has no better one.
     pub(crate) fn offer_others(&self, error: TableReadError) -> TableReadError {
         let (message, remedy, choices) = match error {

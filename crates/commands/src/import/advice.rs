@@ -26,6 +26,8 @@ struct Solution {
     tally: Option<ImportTally>,
     /// The first labels that are not ASCII, as these flags read them.
     labels: Vec<String>,
+    /// The sheet that is read, if the workbook has others.
+    sheet: Option<String>,
 }
 
 /// Returns the error of a refusal, with the commands that would load the input. `arguments` are those of this process.
@@ -105,14 +107,16 @@ fn solve(
         choice.apply(&mut options);
         let flags = [chosen, std::slice::from_ref(choice)].concat();
         if inputs.env.clock.now() >= deadline {
-            solutions.push(Solution { flags, tally: None, labels: Vec::new() });
+            solutions.push(Solution { flags, tally: None, labels: Vec::new(), sheet: None });
             continue;
         }
         let checked = inputs.check(&options);
         let labels = checked.as_ref().map(encoded_labels).unwrap_or_default();
+        let mut readers = checked.iter().flat_map(|checked| &checked.open);
+        let sheet = readers.find_map(|(_, reader)| reader.mapping().sheet.clone());
         match checked.map(|checked| ImportTally::count(inputs, checked).ok()) {
             Ok(Some(tally)) if tally.refuses_many_rows() && *choice != FlagChoice::AllowOverwrites => {}
-            Ok(tally) => solutions.push(Solution { flags, tally, labels }),
+            Ok(tally) => solutions.push(Solution { flags, tally, labels, sheet }),
             Err(next) => solutions.extend(solve(inputs, &options, &next.choices, &flags, deadline).into_iter().take(1)),
         }
     }
@@ -154,7 +158,11 @@ impl Solution {
         let Some(tally) = self.tally else { return "was not counted, and may lose rows: try it with --dry-run".into() };
         let is_part = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Sheet(_) | FlagChoice::Member(_)));
         let drops_columns = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Ignore(_)));
-        let part = if is_part { "reads only this part of the file, " } else { "" };
+        let part = match &self.sheet {
+            _ if is_part => "reads only this part of the file, ".to_owned(),
+            Some(sheet) => format!("reads only the sheet {sheet:?}, "),
+            None => String::new(),
+        };
         let columns = if drops_columns { "leaves out these columns, " } else { "" };
         let has_encoding = self.flags.iter().any(|flag| matches!(flag, FlagChoice::Encoding(_)));
         let names = match has_encoding && !self.labels.is_empty() {
@@ -223,6 +231,13 @@ pub(super) fn quoted(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_solution_names_its_sheet() {
+        let (tally, sheet) = (Some(ImportTally::default()), Some("Index".to_owned()));
+        let solution = Solution { flags: Vec::new(), tally, labels: Vec::new(), sheet };
+        assert!(solution.describe().starts_with("reads only the sheet \"Index\", stores"));
+    }
 
     #[test]
     fn a_command_keeps_its_arguments_and_replaces_a_flag() {

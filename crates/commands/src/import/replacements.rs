@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::{PackedRow, hash_series, row_points};
 use meridian_proto::v1;
-use meridian_tabular::{ColumnRole, ImportOptions};
+use meridian_tabular::{ColumnRole, ImportOptions, is_time_text};
 use meridian_types::{FieldType, Timestamp, ValueRef};
 
 use super::advice::quoted;
@@ -122,13 +122,16 @@ impl TextSample {
             count += differing.len() as u64;
         }
         Ok(example.map(|(field, time, text): (String, i64, String)| {
+            let (kind, flag) = match is_time_text(&text) {
+                true => ("belongs to the time", "it in --time-column".to_owned()),
+                false => ("names a device or a place", format!("--tags {}", quoted(&field))),
+            };
             format!(
                 "warning: the import replaces at least {} of {name:?} with other text: {field:?} is {text:?} at {} in \
-                 the database. If that column names a device or a place, run InfluxQL's DROP MEASUREMENT {name:?}, and \
-                 import all its files with --tags {}",
+                 the database. If that column {kind}, run InfluxQL's DROP MEASUREMENT {name:?}, and \
+                 import all its files with {flag}",
                 counted(count, "stored row"),
-                Timestamp::default().saturating_add(time),
-                quoted(&field)
+                Timestamp::default().saturating_add(time)
             )
         }))
     }

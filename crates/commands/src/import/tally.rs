@@ -29,9 +29,9 @@ pub(super) struct ImportTally {
     /// Rows that have not, for another reason than a bad cell.
     #[serde(skip)]
     unreadable_rows: u64,
-    /// True if a tag holds what seems to be the time of day.
+    /// True if a tag or a field holds what seems to be the time of day.
     #[serde(skip)]
-    has_period_tag: bool,
+    omits_time_of_day: bool,
 }
 
 impl ImportTally {
@@ -41,7 +41,7 @@ impl ImportTally {
         let mut tally = Self::default();
         let mut search = OverwriteSearch::new(inputs.env);
         inputs.read_tables(&mut checked, |_, reader| {
-            tally.has_period_tag |= reader.mapping().has_period_tag;
+            tally.omits_time_of_day |= reader.mapping().omits_time_of_day;
             while let Some(piece) = reader.next_piece()? {
                 let in_good_rows = piece.bad_cells.iter().filter(|(line, _)| line.is_some()).count();
                 let refused = piece.section.verdicts.iter().filter(|(_, row)| row.is_err()).count();
@@ -87,7 +87,7 @@ impl ImportTally {
         let series = (self.lost_series > 0).then(|| format!("{} series", grouped(self.lost_series)));
         let lost = Vec::from_iter(series.into_iter().chain(losses)).join(" and ");
         let lost = if lost.is_empty() { "nothing" } else { &lost };
-        let times = if self.has_period_tag { "gives each row only its date as time, " } else { "" };
+        let times = if self.omits_time_of_day { "gives each row only its date as time, " } else { "" };
         format!("{times}stores {} in {} series, and loses {lost}", counted(self.rows, "row"), grouped(self.series))
     }
 }

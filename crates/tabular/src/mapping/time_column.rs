@@ -96,7 +96,17 @@ pub(super) fn find(
     if let Some(at) = search.period_tag().filter(|_| mapping.has_only_dates) {
         let label = excerpt(labels[at]);
         mapping.notes.push(format!("each row has only its date as time: the tag {label} is not read as a time of day"));
-        mapping.has_period_tag = true;
+        mapping.omits_time_of_day = true;
+    }
+    let is_clock = |at: &usize| search.contents[*at] == CellContent::Clocks && roles[*at] != Some(ColumnRole::Ignored);
+    let clocks = (0..sources.len()).filter(is_clock).filter(|_| mapping.has_only_dates);
+    if let Some(at) = clocks.min_by_key(|at| (at.abs_diff(columns[columns.len() - 1].0), *at < columns[0].0)) {
+        let joined = Vec::from_iter(columns.iter().map(|column| labels[column.0]).chain([labels[at]])).join(",");
+        mapping.notes.push(format!(
+            "each row has only its date as time; if column {} has its time of day, give --time-column {joined:?}",
+            excerpt(labels[at])
+        ));
+        mapping.omits_time_of_day = true;
     }
     (mapping.time_columns, mapping.time_layout.parts) = columns.into_iter().unzip();
     Ok(())
@@ -248,6 +258,10 @@ impl TimeSearch<'_> {
         }
         let last = date[date.len() - 1].0;
         let mut clocks = self.clocks_for(&date);
+        let is_own = |clock: &&TimeColumns| date.len() == 1 && self.is_clock_of(last, clock[0].0);
+        if let [own] = Vec::from_iter(clocks.iter().filter(is_own))[..] {
+            return Ok([&date[..], own].concat());
+        }
         clocks.retain(|clock| {
             let follows_parts = date.len() > 1 && clock[0].0 == last + 1;
             !self.tags.contains(&clock[0].0) && (follows_parts || self.tells_apart(&date, clock))
@@ -268,6 +282,16 @@ impl TimeSearch<'_> {
                 Err(TableReadError::ambiguous(message, "name the date and one of them with --time-column", choices))
             }
         }
+    }
+
+    /// True if each date has a time of day in a column with the same stem, as `StartDate` has in `StartTime`.
+    fn is_clock_of(&self, date: usize, clock: usize) -> bool {
+        let (dates, clocks) = (&self.sources[date], &self.sources[clock]);
+        let date_stems = stems(DATE_NAMES, &dates.label);
+        self.contents[clock] == CellContent::Clocks
+            && !self.tags.contains(&clock)
+            && stems(TIME_NAMES, &clocks.label).iter().any(|stem| date_stems.contains(stem))
+            && clocks.sample.values().count() >= dates.sample.values().count()
     }
 
     /// Returns each column of times, with the nearest time of day if it has none of its own.
@@ -356,6 +380,12 @@ impl TimeSearch<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the rest of a label without its unit, for each of the names that it contains.
+fn stems(names: &str, label: &str) -> Vec<String> {
+    let letters = String::from_iter(words_of(label.split(['(', '[']).next().unwrap_or_default()));
+    names.split(' ').filter_map(|name| letters.split_once(name)).map(|(start, end)| [start, end].concat()).collect()
 }
 
 fn order_in_label(label: &str) -> Option<DateOrder> {

@@ -186,6 +186,14 @@ impl RecordSource for CsvSource {
         self.input.note().into_iter().chain(self.dialect.notes.clone()).chain(numbered).collect()
     }
 
+    fn header_remark(&self) -> Option<&str> {
+        self.dialect.header_remark.as_deref()
+    }
+
+    fn further_tables(&self) -> Option<&str> {
+        self.dialect.further_tables.as_deref()
+    }
+
     fn usual_mark(&self) -> Option<DecimalMark> {
         (self.dialect.syntax.delimiter != b';').then_some(DecimalMark::Point)
     }

@@ -9,6 +9,7 @@ use super::census::ValueCensus;
 use super::record::CellKind;
 use super::units::{multiplied, split_unit, with_leading_minus, without_mark};
 use super::{FILE_COLUMNS_MAX, check_count};
+use crate::mapping::list;
 use crate::reader::excerpt;
 use crate::value::{is_missing, is_nan, parse_value};
 use crate::{DecimalMark, FlagChoice, ImportOptions, TableReadError};
@@ -125,7 +126,17 @@ impl FieldTable {
         usual_mark: Option<DecimalMark>,
         notes: &mut Vec<String>,
     ) -> Result<(), TableReadError> {
-        notes.extend(self.slots.values().flat_map(BTreeMap::values).filter_map(|slot| self.fields[*slot].note()));
+        let fields = self.slots.values().flat_map(BTreeMap::values).map(|slot| &self.fields[*slot]);
+        let empty = Vec::from_iter(fields.clone().filter(|field| field.field_type.is_none()).map(|field| &*field.name));
+        notes.extend(
+            fields.filter(|field| field.field_type.is_some() || empty.len() == 1).filter_map(|field| field.note()),
+        );
+        if empty.len() > 1 {
+            notes.push(format!(
+                "the fields {} are left out, because all their cells mean \"no value\"; --types changes that",
+                list(&empty)
+            ));
+        }
         let numeric = Vec::from_iter(self.fields.iter_mut().filter(|field| field.is_numeric()));
         let mut marks = numeric.iter().filter_map(|field| field.census.certain_mark());
         let of_file = marks.next().filter(|first| marks.all(|mark| mark == *first)).or(usual_mark);

@@ -154,6 +154,7 @@ fn read_document(mut input: TextInput, options: &ImportOptions) -> Result<Option
     let clock = zone
         .as_ref()
         .map(|zone| format!("local times are read at {zone}, as the document says; --time-zone changes that"));
+    let clock = clock.or_else(|| options.time.zone.is_none().then(|| document::zone_note(&text, &lines)).flatten());
     Ok(Some(JsonDocument { notes: place.into_iter().chain(clock).collect(), zone, lines: lines.into() }))
 }
 

@@ -37,6 +37,17 @@ pub(super) struct TableMargins {
     has_rows: bool,
     /// A line of names below the last row.
     second_header: Option<Record>,
+    skipped_rows: SkippedRows,
+}
+
+/// Skipped lines that look like rows: two or more in a row that are equally wide, with a number and a date in one
+/// column.
+#[derive(Default, Debug)]
+pub(super) struct SkippedRows {
+    /// The line, the width and the column of the date of the last line that has a date and a number.
+    previous: Option<(u64, usize, usize)>,
+    lines: Option<(u64, u64)>,
+    count: u64,
 }
 
 impl TableMargins {
@@ -88,6 +99,7 @@ impl TableMargins {
             self.last_bad_line = record.line;
             return;
         }
+        self.skipped_rows.observe(record);
         let first = self.below.map(|(first, _)| first).filter(|first| *first < self.last_bad_line);
         self.texts_with_bad_lines.extend(first.filter(|_| self.texts_with_bad_lines.len() < TABLES_MAX));
         match self.rows {
@@ -110,20 +122,52 @@ impl TableMargins {
         is_in_header || is_outside && is_remark(record, time_column)
     }
 
-    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        let places = [
-            (self.above, "below the header"),
-            (self.between.first().copied(), "between tables"),
-            (self.below, "below the last row"),
-        ];
-        places.into_iter().filter(|_| self.rows.is_some()).filter_map(|(lines, place)| match lines? {
+    pub(super) fn notes(&self, header_remark: Option<&str>) -> Vec<String> {
+        if self.rows.is_none() {
+            return Vec::new();
+        }
+        let above = self.note(self.above, "below the header");
+        let above = above.map(|note| Vec::from_iter([&*note].into_iter().chain(header_remark)).join("; "));
+        let between = self.note(self.between.first().copied(), "between tables");
+        let below = self.note(self.below, "below the last row");
+        [above, between, below, self.skipped_rows.note()].into_iter().flatten().collect()
+    }
+
+    fn note(&self, lines: Option<(u64, u64)>, place: &str) -> Option<String> {
+        match lines? {
             (first, last) if first == last => Some(format!("the text {place} is skipped: line {first}")),
             (first, last) if self.texts_with_bad_lines.contains(&first) => Some(format!(
                 "the text {place} is skipped: lines {first} to {last}, except those that may be damaged rows"
             )),
             (first, last) => Some(format!("the text {place} is skipped: lines {first} to {last}")),
-        })
+        }
     }
+}
+
+impl SkippedRows {
+    pub(super) fn observe(&mut self, record: &Record) {
+        let Some(column) = record.texts().position(looks_like_time).filter(|_| record.texts().any(is_number)) else {
+            return;
+        };
+        let (line, above) = (record.line, record.line.saturating_sub(1));
+        if self.previous.replace((line, record.cells.len(), column)) == Some((above, record.cells.len(), column)) {
+            self.count += if self.lines.is_some_and(|(_, last)| last == above) { 1 } else { 2 };
+            self.lines = Some((self.lines.map_or(above, |(first, _)| first), line));
+        }
+    }
+
+    pub(super) fn note(&self) -> Option<String> {
+        let (first, last) = self.lines?;
+        Some(format!(
+            "{} lines look like rows of another table, and are not stored: lines {first} to {last}; put each table \
+             into a file of its own",
+            self.count
+        ))
+    }
+}
+
+fn is_number(cell: &str) -> bool {
+    cell.replace(',', ".").parse::<f64>().is_ok()
 }
 
 fn extended(lines: Option<(u64, u64)>, line: u64) -> (u64, u64) {
@@ -137,7 +181,6 @@ fn is_remark(record: &Record, time_column: Option<usize>) -> bool {
         let has_time = record.cells.len() > 2 && record.texts().any(looks_like_time);
         return first.is_some_and(|first| !resembles_time(first)) && !has_time;
     };
-    let is_number = |cell: &str| cell.replace(',', ".").parse::<f64>().is_ok();
     let is_total = || record.texts().any(|cell| is_any_of(cell.trim_end_matches(':'), TOTAL_WORDS));
     let is_title = time.contains(char::is_alphabetic) && !is_missing(time) && !is_error_word(time);
     !resembles_time(time) && (is_title || !record.texts().any(is_number) || is_total())

@@ -19,6 +19,16 @@ pub(super) trait RecordSource: Send {
     /// Returns the assumptions made so far.
     fn notes(&self) -> Vec<String>;
 
+    /// Describes the header for a note on skipped text, unless one of the notes does.
+    fn header_remark(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns advice on the tables that follow the first one.
+    fn further_tables(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns the decimal mark that goes without saying in this format.
     fn usual_mark(&self) -> Option<DecimalMark>;
 

@@ -5,11 +5,15 @@ use super::style::QuoteStyle;
 use super::syntax::CsvSyntax;
 use super::width::WidthRule;
 use super::{header, skip_to, unnamed_label};
-use crate::mapping::{SAMPLE_ROWS, SourceColumn};
+use crate::mapping::{SAMPLE_ROWS, SourceColumn, list};
 use crate::text::input::TextInput;
+use crate::text::margins::SkippedRows;
 use crate::text::record::{CellKind, Record, holds_times};
 use crate::time::zone::{speaks_of_zone, zone_in_label};
 use crate::{ColumnRole, FlagChoice, ImportOptions, TableReadError};
+
+/// Most labels by which a note shows the header.
+const QUOTED_LABELS_MAX: usize = 3;
 
 /// The way in which one file is written.
 #[derive(Clone, Debug)]
@@ -27,6 +31,10 @@ pub(in crate::text) struct CsvDialect {
     /// The label by which a further header is recognised.
     pub(super) time_label: Option<String>,
     pub(in crate::text) notes: Vec<String>,
+    /// The place and the first labels of the header, unless a note has them.
+    pub(super) header_remark: Option<String>,
+    /// Advice on the tables that follow the first one.
+    pub(super) further_tables: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +64,8 @@ impl CsvDialect {
             columns: Vec::new(),
             time_label: None,
             notes: Vec::new(),
+            header_remark: None,
+            further_tables: None,
         };
         if let Some(schema) = &options.schema {
             if let Some(flag) = options.text.flags().next() {
@@ -76,6 +86,9 @@ impl CsvDialect {
             Some((sample, (at, flavor))) => {
                 if sample.syntax.delimiter == b',' && flavor == CsvFlavor::Plain && !is_sheet {
                     dialect.style = QuoteStyle::of(&sample.records, input.has_byte_order_mark);
+                }
+                if flavor == CsvFlavor::Plain {
+                    sample.check_header(at, options)?;
                 }
                 dialect.adopt(sample, at, flavor, options);
                 // A program that has saved an answer again may have put quotes around all cells.
@@ -119,14 +132,25 @@ impl CsvDialect {
         self.flavor = flavor;
         self.width = WidthRule::new(sample.usual_cells);
         self.first_line = first.line;
+        let labels = list(&Vec::from_iter(first.texts().filter(|label| !label.is_empty()).take(QUOTED_LABELS_MAX)));
         if at > 0 {
-            self.notes.push(format!("the text above line {} is skipped; --skip-lines changes that", first.line));
+            self.notes.push(format!(
+                "the text above line {} is skipped, and the header there begins with {labels}; --skip-lines changes \
+                 that",
+                first.line
+            ));
+        } else if self.header.is_empty() {
+            self.header_remark = Some(format!("the header in line {} begins with {labels}", first.line));
         }
+        let mut skipped_rows = SkippedRows::default();
+        sample.records[..at].iter().for_each(|record| skipped_rows.observe(record));
+        self.notes.extend(skipped_rows.note());
         if options.time.zone.is_none() && flavor == CsvFlavor::Plain {
             self.notes.extend(zone_note(&sample.records[..at]));
         }
         if flavor == CsvFlavor::Plain {
             self.describe_columns(sample, at, options);
+            self.further_tables = sample.further_tables(at, options);
         }
     }
 

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use super::dialect::CsvFlavor;
 use super::syntax::CsvSyntax;
 use super::{annotations, unnamed_label};
-use crate::mapping::SAMPLE_ROWS;
 use crate::mapping::time_column::{has_time_word, is_time_name};
+use crate::mapping::{SAMPLE_ROWS, list};
 use crate::text::input::TextInput;
 use crate::text::record::{CellKind, Record};
 use crate::text::wide::dates_among;
 use crate::time::{compact_date, is_clock, looks_like_time};
-use crate::value::is_digits;
+use crate::value::{is_any_of, is_digits};
 use crate::{ImportOptions, TableReadError};
 
 /// The delimiters that are tried. The last one wins a tie.
@@ -239,8 +239,55 @@ impl CsvSample {
         let numbers = record.texts().filter(|text| is_number(text)).count();
         let is_row = record.texts().any(looks_like_time)
             || at > 0 && naming == TimeNaming::None && 2 * numbers > record.cells.len();
-        let is_header = record.cells.len() > 1 && !words.is_empty() && !is_row;
+        // pandas numbers the columns that have no names.
+        let is_numbered = at == 0 && record.get(0).is_empty() && counts_from(0, record.texts().skip(1));
+        let is_header = record.cells.len() > 1 && (!words.is_empty() || is_numbered) && !is_row;
         is_header.then(|| (record.cells.len().abs_diff(width) <= 1, naming, words.len().min(width)))
+    }
+
+    /// Refuses a header that has values among its labels, just as the line below it, which is no row. Both are more
+    /// likely details of a file without a header.
+    pub(super) fn check_header(&self, at: usize, options: &ImportOptions) -> Result<(), TableReadError> {
+        let is_given = options.text.skip_lines.is_some() || !options.text.header.is_empty();
+        let Some(row) = self.first_dated_row().filter(|row| !is_given && *row > at + 1) else { return Ok(()) };
+        let (header, below, row) = (&self.records[at], &self.records[at + 1], &self.records[row]);
+        let is_value = |cell: &str| is_number(cell) || is_any_of(cell, &["true", "false"]);
+        let labels = Vec::from_iter(header.texts());
+        let values = header.texts().filter(|label| is_value(label));
+        let is_numbered = values.clone().count() > 1 && (0..=1).any(|first| counts_from(first, values.clone()));
+        let is_detail = values.count() > 0
+            && header.texts().map(is_value).eq(below.texts().map(is_value))
+            && !below.texts().any(looks_like_time)
+            && time_label(header, options).is_none();
+        if !is_detail || is_numbered || !dates_among(&labels).is_empty() {
+            return Ok(());
+        }
+        Err(TableReadError::refused(
+            format!("found no header: line {} has {}, and looks like the line below it", header.line, list(&labels)),
+            format!(
+                "give --skip-lines {} and name the {} columns with --header; if line {} is the header, give \
+                 --skip-lines {}",
+                row.line.saturating_sub(1),
+                row.cells.len(),
+                header.line,
+                header.line.saturating_sub(1)
+            ),
+        ))
+    }
+
+    /// Names the other headers below the one at `first`, and the flag that skips to the largest of their tables.
+    pub(super) fn further_tables(&self, first: usize, options: &ImportOptions) -> Option<String> {
+        const SHOWN_MAX: usize = 5;
+        let is_dated = |record: &&Record| record.texts().any(looks_like_time);
+        let is_header = |record: &Record| {
+            time_label(record, options).is_some() && !is_dated(&record) && record.text != self.records[first].text
+        };
+        let tables = self.records[first + 1..].chunk_by(|_, next| !is_header(next));
+        let tables = tables.filter(|table| is_header(&table[0]) && table.iter().take(4).any(|row| is_dated(&row)));
+        let largest = tables.clone().max_by_key(|table| table.iter().filter(is_dated).count())?[0].line;
+        let lines = Vec::from_iter(tables.take(SHOWN_MAX).map(|table| format!("line {}", table[0].line))).join(", ");
+        let skipped = largest.saturating_sub(1);
+        Some(format!("further tables begin at {lines}, and --skip-lines {skipped} skips to the largest of them"))
     }
 
     /// Rates the delimiter: the header should name a time, and many rows should be as wide.
@@ -250,6 +297,10 @@ impl CsvSample {
         let fitting = records.filter(|record| record.cells.len() == header.cells.len()).count();
         Some((time_label(header, options).is_some(), fitting, header.cells.len()))
     }
+}
+
+fn counts_from<'a>(first: usize, labels: impl Iterator<Item = &'a str>) -> bool {
+    labels.zip(first..).all(|(label, number)| label.parse() == Ok(number))
 }
 
 fn is_number(text: &str) -> bool {

@@ -15,7 +15,7 @@ use crate::mapping::list;
 use crate::mapping::time_column::is_time_name;
 use crate::reader::excerpt;
 use crate::time::looks_like_time;
-use crate::time::zone::find_zone;
+use crate::time::zone::{find_zone, names_zone, speaks_of_zone, zone_in_label};
 use crate::value::{is_any_of, is_digits};
 use crate::{FlagChoice, TableReadError};
 
@@ -120,6 +120,34 @@ fn stated_zone(members: &[(JsonString<'_>, &RawValue)]) -> Option<String> {
         });
     let name = || serde_json::from_str::<String>(member(&["timezone", "time_zone", "tz"])?).ok();
     offset.or_else(name).filter(|zone| find_zone(zone).is_ok())
+}
+
+/// Returns a note on a key outside the rows that names a zone, or else speaks of one.
+pub(super) fn zone_note(document: &str, lines: &str) -> Option<String> {
+    const ELEMENTS_MAX: usize = 16;
+    let first_row = lines.lines().next().unwrap_or_default();
+    let (mut open, mut mention) = (vec![(document, 0)], None);
+    while let Some((text, depth)) = open.pop() {
+        let elements = serde_json::from_str::<Vec<&RawValue>>(text).unwrap_or_default();
+        let mut inner = Vec::from_iter(elements.into_iter().take(ELEMENTS_MAX));
+        for (JsonString(key), value) in members(text).unwrap_or_default() {
+            inner.push(value);
+            let word = serde_json::from_str::<String>(value.get()).unwrap_or_default();
+            let zone = word.contains(char::is_alphabetic).then(|| zone_in_label(&word)).flatten();
+            let is_hint = zone.is_some() || mention.is_none() && (speaks_of_zone(&key) || names_zone(&word));
+            if !is_hint || is_any_of(&word, &["utc", "gmt", "z"]) || first_row.contains(&format!("\"{key}\":")) {
+                continue;
+            }
+            let key = excerpt(&key);
+            if let Some(zone) = zone {
+                return Some(format!("key {key} names a zone; if the times are local to it, add --time-zone {zone}"));
+            }
+            mention = Some(format!("key {key} speaks of a time zone; if local times are read as UTC, add --time-zone"));
+        }
+        let nested = inner.into_iter().map(RawValue::get).filter(|text| text.starts_with(['{', '[']));
+        open.extend(nested.filter(|_| depth < super::DEPTH_MAX).map(|text| (text, depth + 1)));
+    }
+    mention
 }
 
 /// Adds the tables with times in and below an object.
