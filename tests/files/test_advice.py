@@ -154,3 +154,26 @@ def test_a_clock_that_shows_the_skipped_hour_is_offered_an_offset(files):
     first = advice_for(files, "m.csv --time-zone America/New_York")[0]
     assert first.words.endswith("--time-zone=-05:00")
     assert first.outcome == "assumes that the clock never changes, stores 5 rows in 1 series, and loses nothing"
+
+
+@pytest.mark.parametrize(("flags", "prefix"), [("", "m"), ("--measurement weather", "weather")])
+def test_the_commands_for_the_tables_of_one_file_keep_them_apart(files, flags, prefix):
+    tables = {"daily": [{"time": "2025-01-01T00:00Z", "v": 24}], "hourly": [{"time": "2025-01-01T00:00Z", "v": 1}]}
+    for command in files.commands_for(f"{files.save('m.json', json.dumps(tables))} {flags}"):
+        files.shell(command)
+    assert files.column("v", f"{prefix}_daily") == [24]
+    assert files.column("v", f"{prefix}_hourly") == [1]
+
+
+def test_the_features_of_geojson_are_rows(files):
+    features = [
+        {
+            "type": "Feature",
+            "properties": {"mag": number + 0.5, "time": 1_736_762_400_000 + number * 60_000},
+            "geometry": {"type": "Point", "coordinates": [1.5, 2.5]},
+        }
+        for number in range(2)
+    ]
+    files.load(files.save("m.json", json.dumps({"type": "FeatureCollection", "features": features})))
+    found = [(row["time"], row["properties.mag"]) for row in files.rows()]
+    assert found == [("2025-01-13T10:00:00Z", 0.5), ("2025-01-13T10:01:00Z", 1.5)]

@@ -25,6 +25,8 @@ pub enum FlagChoice {
     Header(Vec<String>),
     /// `--sheet`
     Sheet(String),
+    /// `--measurement`
+    Measurement(String),
     /// `--member`
     Member(String),
     /// `--tags`, in addition to those that are given.
@@ -49,6 +51,7 @@ impl FlagChoice {
             Self::Encoding(label) => ("--encoding", (*label).to_owned()),
             Self::Header(labels) => ("--header", labels.join(",")),
             Self::Sheet(name) => ("--sheet", name.clone()),
+            Self::Measurement(name) => ("--measurement", name.clone()),
             Self::Member(name) => ("--member", name.clone()),
             Self::Tags(labels) => ("--tags", labels.join(",")),
             Self::Ignore(labels) => ("--ignore", labels.join(",")),
@@ -75,6 +78,7 @@ impl FlagChoice {
             Self::Encoding(label) => options.text.encoding = Some(label.to_owned()),
             Self::Header(labels) => options.text.header = labels,
             Self::Sheet(name) => options.sheet = Some(name),
+            Self::Measurement(name) => options.measurement = Some(name),
             Self::Member(name) => options.member = Some(name),
             Self::Tags(labels) => options.tags.extend(labels),
             Self::Ignore(labels) => options.ignore.extend(labels),

@@ -8,6 +8,7 @@ use meridian_tabular::{AmbiguousTime, FlagChoice, ImportOptions};
 use serde_json::json;
 
 use super::check::{CheckedTables, ImportInputs, ImportRefusal};
+use super::file::measurement_by_name;
 use super::tally::ImportTally;
 use super::uploaded::print_event;
 use crate::failure::CliError;
@@ -103,9 +104,11 @@ fn solve(
         if !choice.is_additive() && chosen.iter().any(|earlier| earlier.spelling().0 == choice.spelling().0) {
             continue;
         }
+        let own_measurement = measurement_for_sheet(inputs, options, choice).filter(|_| choices.len() > 1);
+        let added = Vec::from_iter([choice.clone()].into_iter().chain(own_measurement));
         let mut options = options.clone();
-        choice.apply(&mut options);
-        let flags = [chosen, std::slice::from_ref(choice)].concat();
+        added.iter().for_each(|flag| flag.apply(&mut options));
+        let flags = [chosen, &added].concat();
         if inputs.env.clock.now() >= deadline {
             solutions.push(Solution { flags, tally: None, labels: Vec::new(), sheet: None });
             continue;
@@ -140,6 +143,19 @@ fn solve(
     });
     solutions.truncate(COMMANDS_MAX);
     solutions
+}
+
+/// Names a measurement for one of several tables of a file. They often have the same times and columns, so in one
+/// measurement each advised command would replace rows of the one before.
+fn measurement_for_sheet(inputs: ImportInputs<'_>, options: &ImportOptions, choice: &FlagChoice) -> Option<FlagChoice> {
+    let FlagChoice::Sheet(sheet) = choice else { return None };
+    let shared = match (&options.measurement, inputs.files) {
+        (Some(given), _) => given.clone(),
+        (None, [only]) => measurement_by_name(&only.path)?,
+        // The flag would merge files that have a measurement each.
+        (None, _) => return None,
+    };
+    Some(FlagChoice::Measurement(format!("{shared}_{sheet}")))
 }
 
 /// Quotes the first labels that show if the encoding is right.

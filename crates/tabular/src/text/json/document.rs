@@ -180,10 +180,12 @@ fn search(object: &str, path: &str, depth: usize, found: &mut BTreeMap<String, S
     }
 }
 
-/// True if the first line is an object with a time.
+/// True if the first line is an object with a time. GeoJSON has that among the `properties` of a feature.
 fn has_time(lines: &str) -> bool {
     let first = members(lines.lines().next().unwrap_or_default()).unwrap_or_default();
-    first.iter().any(|(JsonString(key), value)| {
+    let properties = first.iter().find(|(JsonString(key), _)| key == "properties");
+    let properties = properties.and_then(|(_, object)| members(object.get()).ok()).unwrap_or_default();
+    first.iter().chain(&properties).any(|(JsonString(key), value)| {
         looks_like_time(value.get().trim_matches('"'))
             || key == INDEX_KEY && is_time_key(value.get().trim_matches('"'))
             || (is_time_name(key) || key == "dt") && !value.get().starts_with(['{', '['])
