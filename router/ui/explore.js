@@ -63,6 +63,8 @@ class ExplorePage {
   #task = { controller: new AbortController(), isChange: false };
   /** @type {{column: SchemaColumn, q: string} | null} The last query that a click in the tree wrote. */
   #generated = null;
+  /** @type {{column: SchemaColumn, signal: AbortSignal} | null} A click in the tree, until its task ends. */
+  #picking = null;
   #refreshTimer = 0;
   /** True from a link or a click in the tree until its result, which a phone must scroll to. */
   #scrollsToResult = false;
@@ -153,8 +155,9 @@ class ExplorePage {
     }
     const { db, lang } = { ...this.#state, ...change };
     const isGenerated = texts.length === 1 && this.#generated?.q === texts[0];
-    if ((change.db || change.lang) && isGenerated && this.#generated && canRead(lang, this.#generated.column)) {
-      return this.#pick({ ...this.#generated.column, database: db }, lang);
+    const picked = this.#picking?.signal.aborted === false ? this.#picking : isGenerated && this.#generated;
+    if ((change.db || change.lang) && picked && canRead(lang, picked.column)) {
+      return this.#pick({ ...picked.column, database: db }, lang);
     }
     this.#navigate({ ...change, ...withQueries(texts) }, texts);
     if (change.lang) this.#showIntroduction();
@@ -167,6 +170,7 @@ class ExplorePage {
    */
   #pick(column, preferredLanguage) {
     this.#startTask(async (signal) => {
+      this.#picking = { column, signal };
       const lang = canRead(preferredLanguage, column) ? preferredLanguage : "influxql";
       const isNumeric = NUMERIC_TYPES.includes(column.type);
       const q = LANGUAGES[lang].columnQuery(column, isNumeric ? await this.#schema.groupingTag(column) : undefined);

@@ -65,6 +65,18 @@ for (const token of ["", ADMIN]) {
       await assertAccessible(page);
     });
 
+    test("a field stays chosen if the language changes before its query is written", async () => {
+      const page = await explore({});
+      await page.getByRole("button", { name: "weather", exact: true }).click();
+      const language = await page.getByLabel("Language").elementHandle();
+      await page.getByRole("button", { name: "heat", exact: true }).evaluate((field, select) => {
+        field.click();
+        select.value = "influxql";
+        select.dispatchEvent(new Event("change", { bubbles: true }));
+      }, language);
+      await page.getByRole("heading", { name: /^weather, mean heat/ }).waitFor();
+    });
+
     test("a link without a language is InfluxQL, and text in another language runs after one click", async () => {
       const page = await explore({ q: "SELECT mean(heat) FROM weather WHERE $timeFilter GROUP BY time(1d)" });
       await page.getByRole("heading", { name: "weather, mean heat" }).waitFor();
