@@ -227,7 +227,7 @@ impl FieldPlan {
         let name = self.name.to_lowercase();
         let is_named =
             |names: &[&str]| name.split(|letter: char| !letter.is_alphabetic()).any(|word| names.contains(&word));
-        // A direction of `090` is no code.
+        // A direction such as `090` is a number, despite its leading zero.
         self.census.has_code &= !is_named(&["dir", "direction", "winddir", "wdir", "wd", "heading", "bearing"]);
         // In a longitude, `W` is west.
         let is_position = is_named(&["lon", "lng", "long", "longitude"]);

@@ -40,7 +40,7 @@ pub(super) struct JsonSource {
     is_header_due: bool,
     /// `None` for one object a line.
     splitter: Option<ValueSplitter>,
-    /// Its rows replace the input.
+    /// The rows found in a JSON document, which are read instead of the input.
     document: Option<JsonDocument>,
 }
 
