@@ -1,11 +1,14 @@
 //! `COPY … FROM STDIN`, as text, CSV or binary. The router passes the data on in parts, each as a request of its own.
 //! A part may end inside a row, and the next one then begins with that row.
 
+mod lines; // rows of text and CSV, pure
+
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{CopySource, Statement};
 use meridian_sql_wire::{Completion, CopyPart};
 
+use self::lines::{Record, text_record};
 use super::rows::NewRows;
 use crate::error::{external, for_client, invalid};
 use crate::output::{Answer, COPY_HEADER, CopyFormat};
@@ -16,9 +19,6 @@ use crate::rewrite::folded;
 use crate::routines::casts::read;
 use crate::routines::kernel::Datum;
 use crate::statement::parse;
-
-/// The texts of a row. `None` is NULL.
-type Record = Vec<Option<String>>;
 
 /// Tells the client the format and the number of columns.
 pub(crate) fn describe(planner: &Planner, statement: Statement, mut answer: Answer<'_>) -> Result<Completion> {
@@ -50,7 +50,7 @@ pub(crate) fn store(planner: &Planner, part: &CopyPart, mut data: &[u8], answer:
         };
         let mut next = || match format.is_binary() {
             true => binary_record(&mut data, &columns),
-            false => text_record(&mut data, &format, part.is_last),
+            false => text_record(&mut data, format.syntax(), part.is_last),
         };
         if std::mem::take(&mut skips) {
             next().map_err(in_row)?;
@@ -82,63 +82,6 @@ fn read_statement(planner: &Planner, statement: Statement) -> Result<(NewRows, C
 
 fn malformed(text: &str) -> DataFusionError {
     invalid("22P04", text)
-}
-
-/// Takes one line. Returns `None`, and takes nothing, unless it is whole.
-fn text_record(data: &mut &[u8], format: &CopyFormat, is_last: bool) -> Result<Option<Record>> {
-    let (is_csv, delimiter, null) = format.syntax();
-    let (mut record, mut value, mut start, mut place, mut is_quoted) = (Vec::new(), Vec::new(), 0, 0, false);
-    while !data.is_empty() {
-        let (byte, next) = (data.get(place).copied(), data.get(place + 1).copied());
-        let ends_line = !is_quoted
-            && (matches!((byte, next), (Some(b'\n'), _) | (Some(b'\r'), Some(b'\n'))) || byte.is_none() && is_last);
-        if ends_line || !is_quoted && byte.map(char::from) == Some(delimiter) {
-            let text = String::from_utf8(std::mem::take(&mut value))
-                .map_err(|_| invalid("22021", "the text is not valid UTF-8"))?;
-            record.push((data[start..place] != *null.as_bytes()).then_some(text));
-            start = place + 1;
-        }
-        match (byte, next) {
-            _ if ends_line => {
-                // This line ends the data. A client may send it even though the protocol has a message for that.
-                let is_end = data[..place] == *b"\\.";
-                *data = if is_end {
-                    &[]
-                } else {
-                    data.get(place + 1 + usize::from(byte == Some(b'\r'))..).unwrap_or_default()
-                };
-                return Ok((!is_end).then_some(record));
-            }
-            (None, _) => break,
-            _ if start > place => {}
-            (Some(b'"'), Some(b'"')) if is_quoted => {
-                value.push(b'"');
-                place += 1;
-            }
-            (Some(b'"'), _) if is_csv => is_quoted = !is_quoted,
-            (Some(b'\\'), Some(_)) if !is_csv => {
-                let (byte, length) = unescaped(&data[place + 1..]);
-                value.push(byte);
-                place += length;
-            }
-            (Some(byte), _) => value.push(byte),
-        }
-        place += 1;
-    }
-    Ok(None)
-}
-
-/// Returns the byte that the text after a backslash stands for, and the length of that text.
-fn unescaped(text: &[u8]) -> (u8, usize) {
-    let number = |digits: &[u8], radix: u32, most: usize| {
-        let digits = digits.iter().take(most).map_while(|digit| char::from(*digit).to_digit(radix));
-        digits.fold((0_u8, 0), |(value, count), digit| (value.wrapping_mul(radix as u8) | digit as u8, count + 1))
-    };
-    match text[0] {
-        b'0'..=b'7' => number(text, 8, 3),
-        b'x' if let (value, count @ 1..) = number(&text[1..], 16, 2) => (value, count + 1),
-        letter => (b"btnvfr".iter().position(|known| *known == letter).map_or(letter, |place| 8 + place as u8), 1),
-    }
 }
 
 fn without_header(data: &[u8]) -> Result<&[u8]> {
@@ -175,26 +118,17 @@ fn binary_record(data: &mut &[u8], columns: &[(String, DataType)]) -> Result<Opt
 
 #[cfg(test)]
 mod tests {
-    use datafusion::sql::sqlparser::ast::{CopyOption, Ident};
     use proptest::prelude::*;
 
     use super::*;
 
     proptest! {
         #[test]
-        fn rows_are_the_same_wherever_a_part_ends(
-            data in r#"[ax1"\\,\t\r\nN]{0,30}"#, cut in 0..30_usize, name in "text|csv",
-        ) {
-            let format = CopyFormat::new(&[CopyOption::Format(Ident::new(name))], &[]).unwrap();
-            let all = |data: &mut &[u8], is_last| {
-                Vec::from_iter(std::iter::from_fn(|| text_record(data, &format, is_last).ok().flatten()))
-            };
-            let (data, cut) = (data.as_bytes(), cut.min(data.len()));
-            let mut first = &data[..cut];
-            let mut records = all(&mut first, false);
-            records.extend(all(&mut &data[cut - first.len()..], true));
-            prop_assert_eq!(records, all(&mut &data[..], true));
-            drop(binary_record(&mut &data[..], &[("v".into(), DataType::Int64)]));
+        fn a_binary_row_is_taken_whole_or_not_at_all(value: i64, cut in 0..14_usize) {
+            let row = [&[0, 1, 0, 0, 0, 8][..], &value.to_be_bytes()].concat();
+            let (columns, mut part) = ([("v".into(), DataType::Int64)], &row[..cut]);
+            prop_assert_eq!((binary_record(&mut part, &columns).unwrap(), part.len()), (None, cut));
+            prop_assert_eq!(binary_record(&mut &row[..], &columns).unwrap(), Some(vec![Some(value.to_string())]));
         }
     }
 }
