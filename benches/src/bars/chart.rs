@@ -4,11 +4,13 @@ use meridian_trial::bars::Figure;
 
 use crate::ratio_chart::{self, RatioBar};
 
-/// The key and the label of each bar. Real data comes first, and lower is better in all.
-const DRAWN: [(&str, &str); 14] = [
-    ("node_cpu_ratio", "Recorded node exporter: CPU time of remote write"),
+/// The key and the label of each bar. Separate processes come first, then `dev`. Lower is better in all.
+const DRAWN: [(&str, &str); 16] = [
+    ("steady_cpu_ratio", "Recorded node exporter, four processes, steady rate: CPU time"),
+    ("steady_memory_ratio", "Recorded node exporter, four processes, steady rate: memory"),
+    ("node_cpu_ratio", "Recorded node exporter, one process, peak rate: CPU time"),
     ("node_bytes_ratio", "Recorded node exporter: disk space of one replica"),
-    ("node_memory_ratio", "Recorded node exporter: memory"),
+    ("panels_mean_ratio", "Recorded node exporter: mean latency of a real dashboard"),
     ("sensor_files_mean_ratio", "Public sensor data: disk space (or Parquet's, if smaller)"),
     ("lines_cpu_ratio", "Line protocol, 10,000 rows a request: CPU time"),
     ("lines_100_cpu_ratio", "Line protocol, 100 rows a request: CPU time"),
@@ -18,8 +20,8 @@ const DRAWN: [(&str, &str); 14] = [
     ("active_series_memory_ratio", "A million series of remote write: memory"),
     ("million_count_ratio", "A million series: time to count all rows"),
     ("million_newest_ratio", "A million series: time to read the newest rows"),
-    ("promql_mean_ratio", "PromQL dashboards: mean latency"),
-    ("promql_worst_ratio", "PromQL dashboards: latency of the worst query"),
+    ("promql_mean_ratio", "PromQL over 30,000 series: mean latency"),
+    ("promql_worst_ratio", "PromQL over 30,000 series: latency of the worst query"),
 ];
 
 /// Draws those of the figures that were measured.

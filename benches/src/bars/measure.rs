@@ -80,8 +80,11 @@ impl Measure {
         match self {
             Self::Prometheus => &[Self::RemoteWrite, Self::Promql, Self::ActiveSeries],
             Self::Published => &[
+                Self::Steady,
                 Self::RealMetrics,
+                Self::RealPanels,
                 Self::SensorFiles,
+                Self::Cold,
                 Self::Sustained,
                 Self::Lines,
                 Self::Agents,
