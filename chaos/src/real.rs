@@ -31,7 +31,7 @@ pub(crate) struct Options {
     /// End with a backup, restore it into a new cluster, and demand the same of that
     #[arg(long)]
     restore: bool,
-    /// Also run SQL, a rule, the cold tier and a follower; --restore then goes back to a point in time
+    /// Also run SQL, a rule, the cold tier and a follower; --restore then goes back to before a drop, and undoes it
     #[arg(long)]
     all_features: bool,
     /// Seed of the rows and the faults; a random one if none is given

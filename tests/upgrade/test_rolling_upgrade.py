@@ -15,6 +15,8 @@ import threading
 import time
 import unittest
 import urllib.request
+from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
@@ -90,10 +92,14 @@ class UpgradeCase(unittest.TestCase):
         self.old, self.new = os.environ[self.OLD], os.environ["MERIDIAN_BIN"]
         os.environ["MERIDIAN_BIN"] = self.old
         self.addCleanup(os.environ.update, MERIDIAN_BIN=self.new)
-        self.cluster = Cluster(folder.name)
+        self.folder = Path(folder.name)
+        self.cluster = self.start_cluster(folder.name)
         self.addCleanup(self.cluster.stop)
         self.routers = [self.cluster.http]
         self.batches = 0
+
+    def start_cluster(self, folder):
+        return Cluster(folder)
 
     def write(self, every, number=0):
         writers = [Writer(number + i, self.routers, every) for i in range(WRITERS)]
@@ -141,6 +147,10 @@ class UpgradeCase(unittest.TestCase):
             "max",
         ]
         return [self.cluster.meridian(*f"{query} --format csv --function {way}".split()) for way in ways]
+
+    def count(self, database=BUCKET):
+        answer = self.cluster.meridian("query", "cpu", "--db", database, "--agg", "count", "--format", "csv")
+        return int(answer.split()[-1].split(",")[-1])
 
     def remote_write_status(self):
         connection = http.client.HTTPConnection(self.cluster.http, timeout=5)
@@ -240,6 +250,70 @@ class Upgrade(UpgradeCase):
         time.sleep(2)
         took = self.end(writers)
         self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 204))
-        answer = self.cluster.meridian("query", "cpu", "--db", BUCKET, "--agg", "count", "--format", "csv")
-        self.assertEqual(int(answer.split()[-1].split(",")[-1]), self.batches * LINES)
+        self.assertEqual(self.count(), self.batches * LINES)
         self.assertLess(took[-1], SLOWEST_SECONDS)
+
+
+class UpgradeWithStores(UpgradeCase):
+    """All rows are old enough to move into the cold store, and `backup follow` runs all the time."""
+
+    OLD = "MERIDIAN_OLD_BIN"
+
+    def start_cluster(self, folder):
+        (self.folder / "cold").mkdir()
+        variables = {"MERIDIAN_COLD_STORE": str(self.folder / "cold")}
+        return type("TieredCluster", (Cluster,), {"server_variables": variables})(folder)
+
+    def run_line(self, line):
+        return self.cluster.meridian(*line.split())
+
+    def follow(self):
+        self.cluster.start("follower", *f"backup follow {self.archive} --every 1s --server {self.cluster.grpc}".split())
+
+    def restore_point(self):
+        """Returns a time that has a restore point or a backup with all that is acknowledged."""
+
+        def newest():
+            self.cluster.check_alive()
+            lines = self.run_line(f"backup list {self.archive} --points --json").splitlines()
+            return max((datetime.fromisoformat(json.loads(line)["time"]) for line in lines), default=since)
+
+        since = datetime.now(UTC)
+        wait_until(lambda: self.archive.exists() and any(self.archive.iterdir()), "the follower has an archive")
+        wait_until(lambda: newest() > since, "the follower stores a point")
+        return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+    def test_cold_rows_and_restore_points_outlast_an_upgrade(self):
+        self.archive = self.folder / "archive"
+        Writer(0, self.routers, 0).send_batches(6)
+        self.batches = 6
+        answers = self.functions_of_series()
+        self.run_line(f"db alter {BUCKET} --cold-after 1d")
+        self.run_line("cold sync")
+        self.follow()
+        before_upgrade = self.restore_point()
+
+        writers = self.write(0.5, number=1)
+        for node in range(3):
+            self.exchange(node, self.new)
+            self.run_line("cold sync")
+            self.assertEqual(self.functions_of_series(), answers)
+        self.cluster.end("router", in_order=True)
+        self.start_router()
+        self.cluster.end("follower", in_order=True)
+        self.follow()
+        self.run_line("cluster upgrade --yes")
+        self.run_line("cold sync")
+        self.end(writers)
+        self.assertEqual((self.cluster_version(), self.count()), ("0.5", self.batches * LINES))
+        self.assertGreater(json.loads(self.run_line("cold status --json").splitlines()[0])["cold_files"], 0)
+
+        before_delete = self.restore_point()
+        self.assertEqual(post(f"http://{self.cluster.http}/query", "", db=BUCKET, q="DELETE FROM cpu")[0], 200)
+        self.assertNotEqual(self.functions_of_series(), answers)
+        self.run_line(f"backup undo {self.archive} --db {BUCKET} --at {before_delete}")
+        self.assertEqual((self.functions_of_series(), self.count()), (answers, self.batches * LINES))
+        self.run_line(f"backup restore {self.archive} --db {BUCKET} --as earlier --at {before_upgrade}")
+        self.assertEqual(self.count("earlier"), 6 * LINES)
+        self.run_line("cold verify")
+        self.run_line(f"backup verify {self.archive}")

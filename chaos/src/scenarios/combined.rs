@@ -1,9 +1,10 @@
 //! Simulation of all features at once, in a cluster with TLS and tokens. Backups, resizes, moves, series that come and
 //! go, revocations and readers of the change feed meet each other, orderly stops, and faults that overlap. So do the
-//! cold tier, metrics and restore points, each in half of the seeds.
+//! cold tier, metrics and restore points, each in half of the seeds. With restore points, the operator undoes a mistake.
 
 mod faults; // draws the faults of a round
 mod features; // the parts that only some seeds have
+mod mistake; // a wrong delete or drop, and its undo
 mod tokens; // clients whose tokens are revoked
 
 use std::cell::{Cell, RefCell};
@@ -16,6 +17,7 @@ use meridian_types::ClusterVersion;
 
 use self::faults::FaultSeries;
 use self::features::{ColdTier, MetricsLoad, if_present, keep_following};
+use self::mistake::make_and_undo_a_mistake;
 use self::tokens::TokenHolders;
 use crate::checks::Checked;
 use crate::cluster::SimCluster;
@@ -42,7 +44,7 @@ const STEADY_APPS: u64 = 2;
 pub(crate) fn required() -> Vec<&'static str> {
     let logged = ["series forgotten", "a snapshot is installed", "a feed is behind the buffer", "rollups"];
     let operations = [BACKUP, RESTORE, RESTORE_POINT, RESIZE, MOVE, GENERATION];
-    [&operations[..], &logged, &faults::REQUIRED, &features::REQUIRED, &tokens::REQUIRED].concat()
+    [&operations[..], &logged, &faults::REQUIRED, &features::REQUIRED, &mistake::REQUIRED, &tokens::REQUIRED].concat()
 }
 
 /// The parts of one run.
@@ -217,6 +219,15 @@ impl CombinedRun<'_> {
             Box::pin(cold.finish()).await?;
         }
         Box::pin(self.tokens.check_refusals(healthy_since)).await?;
+        if self.is_followed {
+            Box::pin(make_and_undo_a_mistake(clients, self.cold.is_some())).await?;
+            if let Some(rollups) = &self.rollups {
+                Box::pin(rollups.wait_until_right()).await?;
+            }
+            if let Some(cold) = &self.cold {
+                Box::pin(cold.finish()).await?;
+            }
+        }
         try_join_all([0, 1].map(|router| clients.select(router, RowScope::ALL))).await?;
         clients.cluster.compare_replicas().await?;
         count_logged(bed);

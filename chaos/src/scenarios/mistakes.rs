@@ -13,6 +13,7 @@ use std::convert::Infallible;
 use meridian_types::ClusterVersion;
 
 use self::site::Site;
+pub(crate) use self::undo::{WRONG_DELETE, complete_undo};
 use crate::checks::Checked;
 use crate::scenarios::resize::ResizeClients;
 use crate::scenarios::testbed::{ClusterPlan, SimStore, TestCluster, Testbed};

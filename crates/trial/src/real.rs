@@ -22,7 +22,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meridian_env::{Env, Rng, TaskSet};
+use meridian_types::Timestamp;
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
 pub use self::cluster::{Cluster, ClusterSetup, NODES, Security};
 use self::features::OtherFeatures;
@@ -68,7 +70,8 @@ pub struct Trial {
     pub has_tls: bool,
     /// True if the trial ends with a backup, and with the same checks of a cluster that is restored from it.
     pub restores: bool,
-    /// True if SQL, a rule, the cold tier and a follower run too. A restore then goes back to a point in time.
+    /// True if SQL, a rule, the cold tier and a follower run too. A restore then goes back to the time before a drop,
+    /// and the drop is undone.
     pub has_all_features: bool,
 }
 
@@ -112,7 +115,17 @@ pub async fn run(env: &Env, trial: &Trial) -> Result<TrialSummary, TrialError> {
             trial.has_all_features.then(|| OtherFeatures::start(client_env, cluster, &load)).transpose()?;
         let summary = run_trial(client_env, cluster, trial, (&load, features.as_mut()), history).await?;
         if trial.restores {
-            restore(env, cluster, trial, &load, features).await?;
+            let (folder, time) = match features {
+                Some(features) => features.make_a_mistake(env, cluster).await.map(|made| (made.0, Some(made.1)))?,
+                None => (tempfile::tempdir()?, None),
+            };
+            restore(env, cluster, trial, &load, (&folder, time)).await?;
+            if let Some(time) = time {
+                features::undo(cluster, &folder, time)?;
+                let until = env.clock.now() + SETTLE_MAX + trial.length;
+                let values = verify(client_env, &cluster.fronts(), &load.judge()?, until, |_| Ok(())).await?.values;
+                say(&format!("  held after an undo: {values} values through each router"));
+            }
         }
         Ok(summary)
     };
@@ -199,15 +212,11 @@ async fn restore(
     source: &Cluster,
     trial: &Trial,
     load: &Load,
-    features: Option<OtherFeatures>,
+    (folder, time): (&TempDir, Option<Timestamp>),
 ) -> Result<(), TrialError> {
-    let (folder, time) = match features {
-        Some(features) => features.make_a_mistake(env, source).await.map(|(folder, time)| (folder, Some(time)))?,
-        None => (tempfile::tempdir()?, None),
-    };
     let backup = |cluster: &Cluster, verb: &str| {
         let mut command = cluster.command();
-        command.args(["backup", verb]).arg(features::archive(&folder)).args(time.map(|time| format!("--at={time}")));
+        command.args(["backup", verb]).arg(features::archive(folder)).args(time.map(|time| format!("--at={time}")));
         tool::run_command(&mut command).map_err(|error| TrialError::Liveness(error.to_string()))
     };
     if time.is_none() {

@@ -77,6 +77,13 @@ impl<'a> Rollups<'a> {
         if self.bed.rng.chance(0.5) {
             self.pause_holder().await?;
         }
+        self.wait_until_right().await?;
+        self.bed.count(ROLLUPS);
+        Box::pin(self.task.finish()).await
+    }
+
+    /// Waits until the continuous queries have rolled up exactly the rows that there are.
+    pub(crate) async fn wait_until_right(&self) -> Checked {
         let clock = &self.bed.env.clock;
         let end = clock.now() + PATIENCE;
         while let Some(difference) = self.difference().await? {
@@ -85,8 +92,7 @@ impl<'a> Rollups<'a> {
             }
             self.bed.sleep_ms(1_500..2_000).await;
         }
-        self.bed.count(ROLLUPS);
-        Box::pin(self.task.finish()).await
+        Ok(())
     }
 
     /// Holds the messages of the holder in the middle of a run, until the other router has rolled up newer rows. The

@@ -16,9 +16,9 @@ use crate::checks::Checked;
 use crate::scenarios::backup::CommandRun;
 use crate::scenarios::pods::{DATABASE, Pod, RowScope};
 use crate::scenarios::resize::{SECOND, WriteForm};
-use crate::scenarios::testbed::must_succeed;
+use crate::scenarios::testbed::{TestCluster, must_succeed};
 
-pub(super) const WRONG_DELETE: &str = "undo of a delete";
+pub(crate) const WRONG_DELETE: &str = "undo of a delete";
 pub(super) const WRONG_WRITES: &str = "undo of writes";
 
 pub(super) async fn undo_a_mistake(site: &Site<'_>) -> Checked {
@@ -44,7 +44,7 @@ pub(super) async fn undo_a_mistake(site: &Site<'_>) -> Checked {
             wait_for_point(site).await?;
         }
         let is_over = Cell::new(false);
-        let completing = async { complete(site, &options).await.inspect(|_| is_over.set(true)) };
+        let completing = async { complete_undo(site.cluster, &options).await.inspect(|_| is_over.set(true)) };
         tokio::try_join!(completing, write_until(site, &is_over))?;
         let admin = AdminClient::new(site.cluster.channels[0].clone());
         for name in site.cluster.databases().await?.into_keys().filter(|name| name != DATABASE) {
@@ -57,17 +57,17 @@ pub(super) async fn undo_a_mistake(site: &Site<'_>) -> Checked {
 }
 
 /// Runs the command until it succeeds.
-async fn complete(site: &Site<'_>, options: &UndoOptions) -> Checked {
-    for _ in 0..site.bed.rng.below(3) {
-        let run = CommandRun::new(site.cluster);
+pub(crate) async fn complete_undo(cluster: &TestCluster<'_>, options: &UndoOptions) -> Checked {
+    for _ in 0..cluster.bed.rng.below(3) {
+        let run = CommandRun::new(cluster);
         let steps = [Step::Stage, Step::Load, Step::CarryOver, Step::Pause, Step::Publish];
         let report = run.disturb(&steps, Box::pin(undo(&run.session, &run.archive, options))).await?;
-        site.cluster.wait_healthy().await?;
+        cluster.wait_healthy().await?;
         if report.is_some() {
             return Ok(());
         }
     }
-    let run = CommandRun::new(site.cluster);
+    let run = CommandRun::new(cluster);
     must_succeed("backup undo", Box::pin(undo(&run.session, &run.archive, options)).await).map(drop)
 }
 

@@ -128,6 +128,11 @@ impl OtherFeatures {
     }
 }
 
+/// Undoes the mistake in the cluster itself.
+pub(super) fn undo(cluster: &Cluster, folder: &TempDir, before: Timestamp) -> Result<(), TrialError> {
+    run(command(cluster, &format!("backup undo --db {DATABASE} --at {before}")).arg(archive(folder))).map(drop)
+}
+
 /// Returns the follower's archive in its folder.
 pub(super) fn archive(folder: &TempDir) -> std::path::PathBuf {
     folder.path().join("archive")
