@@ -4,6 +4,7 @@ import math
 import os
 import random
 import re
+import struct
 from contextlib import closing
 from pathlib import Path
 
@@ -103,6 +104,20 @@ def name_two_mistakes(found, expected):
     pairs += [(("E", own), ("E", b"25P02")) for own in (b"55000", b"34000")]
     pairs += [(("E", b"25P02"), ("E", b"26000"))]
     return len(found) == len(expected) and all(a == b or (a, b) in pairs for a, b in zip(found, expected, strict=True))
+
+
+@pytest.mark.parametrize("fetch", ["FETCH 2 FROM c", "FETCH 3 FROM c", "FETCH ALL FROM c"])
+def test_a_suspended_fetch_has_taken_its_rows(db, peer, fetch):
+    message = random_sessions.message
+    two_rows = message("E", "p", struct.pack("!i", 2)) + message("S")
+    begin = message("Q", "BEGIN; DECLARE c CURSOR FOR SELECT g FROM generate_series(1, 6) g")
+    suspend = message("P", "", fetch, b"\0\0") + message("B", "p", "", bytes(6)) + two_rows
+    for exchanges in [begin, suspend, message("Q", "FETCH c")], [begin, suspend, two_rows, message("Q", "FETCH c")]:
+        with closing(RawSession(db.url)) as ours, closing(RawSession(peer.url(), password=PASSWORD)) as other:
+            assert [*map(ours.exchange, exchanges)] == [*map(other.exchange, exchanges)]
+    with closing(RawSession(db.url)) as ours:
+        resumed = [*map(ours.exchange, [begin, suspend, message("Q", "FETCH c"), two_rows])][-1]
+        assert resumed[0] == (("C", b"FETCH 0\0") if fetch == "FETCH 2 FROM c" else ("E", b"0A000"))
 
 
 @pytest.mark.parametrize("count", [40, pytest.param(2_000, marks=pytest.mark.slow)])

@@ -26,10 +26,12 @@ pub(super) struct Portal {
     pub(super) number: u64,
     /// The settings under which it was made, once its session keeps it.
     pub(super) settings: Option<Values>,
-    /// True once a statement without rows has run, or a held cursor has read ahead.
+    /// True once a statement without rows has run, a `FETCH` has sent its last row, or a held cursor has read ahead.
     pub(super) has_run: bool,
     /// Rows that a cursor has returned, or that a `FETCH` has taken.
     pub(super) fetched: u64,
+    /// For a cursor: the number of a suspended `FETCH`, and the rows that it has yet to send.
+    pub(super) suspended_fetch: Option<(u64, u64)>,
     /// `None` until it runs.
     pub(super) answer: Option<OpenAnswer>,
     /// Counts it while its session keeps it.
@@ -59,6 +61,7 @@ impl Portal {
             settings,
             has_run: false,
             fetched: 0,
+            suspended_fetch: None,
             answer,
             held,
         }

@@ -33,11 +33,23 @@ impl Session<'_> {
             return Ok(None);
         };
         let rows_max = if *returns_rows { rows_max } else { u64::MAX };
+        if portal.has_run && *returns_rows {
+            return Ok(Some("FETCH 0".to_owned()));
+        }
         let mut cursor = self.take_portal(name)?;
         set_format(&mut cursor, &portal.binary_columns)?;
+        // In PostgreSQL, a `FETCH` takes all its rows at once. So another one begins after those that are not sent yet.
+        let unsent = match (cursor.suspended_fetch.take(), portal.fetched) {
+            (suspended, 0) => suspended.map_or(0, |(_, unsent)| unsent),
+            (Some((number, _)), _) if number == portal.number => 0,
+            _ => return Err(SqlError::unsupported("a FETCH cannot go on after a later one: finish it first").into()),
+        };
         let answer = self.open(&mut cursor).await?;
+        let skipped = self.send_rows(answer, unsent, false).await?;
         let rows = self.send_rows(answer, rows_max.min(count - portal.fetched), *returns_rows).await?;
-        (portal.fetched, cursor.fetched) = (portal.fetched + rows, cursor.fetched + rows);
+        (portal.fetched, cursor.fetched) = (portal.fetched + rows, cursor.fetched + skipped + rows);
+        portal.has_run = rows < rows_max || portal.fetched == *count;
+        cursor.suspended_fetch = (!portal.has_run).then_some((portal.number, count - portal.fetched));
         self.keep_portal(name.clone(), cursor)?;
         Ok((rows < rows_max).then(|| format!("{} {rows}", if *returns_rows { "FETCH" } else { "MOVE" })))
     }
