@@ -9,7 +9,7 @@ export BUILD_FOLDER
 export SKIPPED=77
 
 steps=()
-declare -A limits commands predecessors started minutes results is_alone
+declare -A limits commands predecessors started minutes results is_alone is_background
 # The name of each running step, by its process id.
 declare -A running=()
 logs=""
@@ -23,10 +23,17 @@ step() {
     predecessors[$1]=${*:4}
 }
 
-# step_alone NAME LIMIT COMMAND: declares a step beside which no other runs, since it uses all cores or needs quiet.
+# step_alone NAME LIMIT COMMAND: declares a step that uses all cores or needs quiet. Only the background runs beside it.
 step_alone() {
     step "$@"
     is_alone[$1]=yes
+}
+
+# step_background NAME LIMIT COMMAND: declares a step whose result does not depend on time. One of these runs beside all
+# other steps, and gets only the CPU time that they leave.
+step_background() {
+    step "$@"
+    is_background[$1]=yes
 }
 
 # keep_passes FOLDER resume|repeat: notes in a folder what passes. After `resume`, what has passed is not run again. The
@@ -82,7 +89,7 @@ run_steps() {
     trap 'exit 143' TERM
     while true; do
         for name in "${steps[@]}"; do
-            if [ "${#running[@]}" -lt "$jobs" ] && is_ready "$name"; then start_step "$name"; fi
+            if is_ready "$name" "$jobs"; then start_step "$name"; fi
         done
         [ "${#running[@]}" != 0 ] || return "$code"
         finish_step && continue
@@ -91,12 +98,13 @@ run_steps() {
     done
 }
 
-# is_ready NAME: true if the step has not begun, and waits for no other.
+# is_ready NAME JOBS: true if the step has not begun, and waits for no other.
 is_ready() {
-    local other
+    local other free=$2
     [ -z "${started[$1]-}" ] || return 1
     for other in "${running[@]}"; do
-        [ -z "${is_alone[$1]-}${is_alone[$other]-}" ] || return 1
+        [ "${is_background[$1]-}" = "${is_background[$other]-}" ] || continue
+        [ -z "${is_background[$1]-}${is_alone[$1]-}${is_alone[$other]-}" ] && ((--free > 0)) || return 1
     done
     for other in ${predecessors[$1]}; do
         [[ " ${steps[*]} " != *" $other "* || -n ${minutes[$other]-} ]] || return 1
@@ -110,6 +118,7 @@ start_step() {
     results[$1]=interrupted
     (
         [ -z "$logs" ] || [ -n "${is_alone[$1]-}" ] || exec >"$logs/$1" 2>&1
+        [ -z "${is_background[$1]-}" ] || chrt --idle --pid 0 "$BASHPID"
         exec timeout --kill-after=20s "${limits[$1]}" bash -euo pipefail <(declare -f && echo "${commands[$1]}")
     ) </dev/null &
     running[$!]=$1

@@ -1,4 +1,4 @@
-"""Steps that run alone, and runs that resume, in a repository of their own."""
+"""Steps that run alone or in the background, and runs that resume, in a repository of their own."""
 
 import subprocess
 import tempfile
@@ -62,6 +62,18 @@ class Steps(unittest.TestCase):
         run_steps stop 2
         """
         self.assertEqual(self.run_script(script), (0, "before met met b after"))
+
+    def test_one_step_at_a_time_runs_in_the_background_of_all_others(self):
+        script = """
+        meet() { touch "target/$1"; until [ -e "target/$2" ]; do sleep 0.1; done; }
+        step_background first 1m 'meet first alone; meet first a; meet first b; echo first >>target/log'
+        step_background second 1m 'chrt --pid $$ | grep -o SCHED_IDLE >>target/log'
+        step_alone alone 1m 'meet alone first'
+        step a 1m 'meet a b'
+        step b 1m 'meet b a'
+        run_steps stop 2
+        """
+        self.assertEqual(self.run_script(script), (0, "first SCHED_IDLE"))
 
 
 if __name__ == "__main__":
