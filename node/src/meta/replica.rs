@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use meridian_env::{Class, Context, Env, Instant, ThreadSafe};
+use meridian_env::{Class, Context, Env, Instant, ThreadSafe, deadline};
 use meridian_meta::{Catalogue, Command, Refused, Reply};
 use meridian_raft::{Group, Header, Machine, ProposeError, ReadError};
 use meridian_types::{Code, DatabaseId, Failure, GroupId, RequestId, SessionId, Stamp, limits};
@@ -18,7 +18,7 @@ use crate::process::Process;
 pub(crate) const DISK_HANGS: Duration = Duration::from_secs(1);
 /// If proposals have waited for this long and none has ended, no more are accepted.
 const STALL_MAX: Duration = Duration::from_secs(3);
-/// Longest wait for the version of the newest catalogue.
+/// Longest wait for the newest catalogue.
 const REFRESH_MAX: Duration = Duration::from_secs(5);
 
 /// Size of a cluster from which commands that come in crowds wait for each other.
@@ -80,11 +80,14 @@ impl MetaReplica {
         })
     }
 
-    /// Returns this node's catalogue if it has everything that was decided before the call.
+    /// Returns this node's catalogue once it has everything that was decided before the call, unless that takes too long.
     pub(crate) async fn newest_catalogue(&self) -> Option<Arc<Catalogue>> {
         let context = Context::own(self.env.clock.now() + REFRESH_MAX);
         let newest = self.process.client.refresh(&context).await.ok()?.version;
-        Some(self.catalogue()).filter(|catalogue| catalogue.version() >= newest)
+        // The client may watch another node, which has applied that version before this one.
+        let mut published = self.watch_catalogue();
+        let caught_up = async { published.wait_for(|catalogue| catalogue.version() >= newest).await.is_ok() };
+        deadline(&*self.env.clock, context.deadline, caught_up).await.ok()?.then(|| self.catalogue())
     }
 
     /// Computes something from the catalogue in a job, because planning for hundreds of nodes takes a while.

@@ -5,6 +5,7 @@ mod damage;
 mod deposed;
 mod held_work;
 mod joining;
+mod lagging;
 mod memory;
 mod nodes;
 mod outages;
