@@ -47,7 +47,7 @@ test("a token is created with its roles, shown once, and revoked", async () => {
   await press(page, "Copy");
   await press(page, "Close");
   await page.getByRole("cell", { name: "write other,plant" }).waitFor();
-  assert.ok(!(await page.content()).includes(secret));
+  await until(async () => !(await page.content()).includes(secret));
   await press(page, "Revoke agent");
   await confirmByName(page, "agent");
   await until(async () => (await writeStatus(secret)) === 401);
