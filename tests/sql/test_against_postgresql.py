@@ -98,6 +98,11 @@ def test_generated_queries(db, theirs, count, part):
     assert equal > 0.95 * count, shortest(refused)
 
 
+def test_the_mean_of_decimals_keeps_their_fraction(db):
+    for value in ["- -0.5", "-(-(0.5))", "arrow_cast(0.5, 'Decimal128(5, 2)')"]:
+        assert db.connection.execute(f"SELECT avg({value})").fetchone() == (0.5,), value
+
+
 def name_two_mistakes(found, expected):
     """Of two errors that both apply, PostgreSQL may report the other one."""
     pairs = [(("E", own), ("E", other)) for own in (b"25P02", b"42P05") for other in (b"42601", b"42P01")]

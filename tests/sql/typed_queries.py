@@ -44,7 +44,7 @@ int: n; n; <small>; <small>; 7::int2; 3000000000
   | (<int> + <int>); (<int> - <int>); (<int> * <small>); (<int> / 7); (<int> % 7); abs(<int>); (<date> - <date>)
   ; (<exact>)::int8; (<float>)::int8; coalesce(<int>, 0); nullif(<int>, 2); length(<text>); greatest(<int>, <int>)
   ; width_bucket(<float>, -50, 50, 7); CASE WHEN <bool> THEN <int> ELSE '9' END; (<bool>)::int; mod(<int>, 3)
-exact: 2.5; -0.5; 0.000000000001; 12.340; 1e3; n::numeric; '7'::numeric
+exact: 2.5; -0.5; -(0.5); 0.000000000001; 12.340; 1e3; n::numeric; '7'::numeric
   | (<exact> + <exact>); (<exact> - <int>); (<exact> * <exact>); (<exact> / 7); (<int> / 3::numeric); (<exact> % 2.5)
   ; extract(<field> from <tstz>); extract(<field> from <ts>); extract(<spanfield> from <span>); extract(doy from <date>)
   ; round(<exact>); round(<exact>, 2); trunc(<exact>, 1); floor(<exact>); ceil(<exact>); abs(<exact>); sign(<exact>)
@@ -60,7 +60,7 @@ text: dev; 'a'::text
   ; regexp_replace(<text>, '([0-9a])(x)?.', '$1\\1\\&', '<flags>'); substring(<text> from '[0-9]+')
   ; array_to_string(regexp_match(<text>, '(x)?([0-9a])'), ',', '-')
   ; array_length(array_remove(ARRAY[n, n], <int>), 1)::text
-  ; array_remove(ARRAY[n, 1], NULL)::text
+  ; array_remove(ARRAY[n, 1], NULL)::text; array_remove(ARRAY[n, 1], n)::text; array_replace(ARRAY[n, 1, n], n, 7)::text
 flags: g; i; gn
 bool: ok; true; (dev || chr(10) || 'z' ~ 'a.z')
   | (<tstz> <compare> <tstz>); (<tstz> <compare> <date>); (<ts> <compare> <tstz>); (<tstz> <compare> '<stamp>')

@@ -35,6 +35,14 @@ impl Scope<'_> {
             _ => return Ok(call),
         };
         let mut args = self.adopt_all(args)?;
+        // The mean of Arrow's decimals would be taken for one of whole numbers.
+        if self.resolver.is_postgres
+            && name == "avg"
+            && let [value] = &mut args[..]
+            && value.get_type(self.schema)?.is_decimal()
+        {
+            *value = self.coerce(std::mem::take(value), Numeric)?;
+        }
         let types = self.types_of(&args)?;
         let with = |name: &str, args: Vec<Expr>| self.sibling(&call, name, args);
         let is_spread = name.starts_with("stddev") || name.starts_with("var");

@@ -32,6 +32,14 @@ pub(crate) fn constant_of(expression: &Expr) -> Option<&ScalarValue> {
     }
 }
 
+/// Returns a literal, with any signs before it applied, as in `-(0.5)`.
+fn signed_literal(expression: &Expr) -> Option<ScalarValue> {
+    match expression {
+        Expr::Negative(inner) => signed_literal(inner)?.arithmetic_negate().ok(),
+        _ => expression.as_literal().cloned(),
+    }
+}
+
 pub(crate) fn numeric_constant(value: &Numeric) -> Expr {
     lit(ScalarValue::LargeBinary(Some(value.encode())))
 }
@@ -58,11 +66,11 @@ impl Scope<'_> {
 
     /// Gives a number of the text its type: `integer` if it fits, and `numeric` if it has decimals.
     pub(super) fn adopt(self, expression: Expr) -> Result<Expr> {
-        Ok(match expression.as_literal().filter(|_| self.resolver.is_postgres) {
-            Some(ScalarValue::Int64(Some(whole))) if let Ok(small) = i32::try_from(*whole) => lit(small),
-            Some(ScalarValue::UInt64(Some(whole))) => numeric_constant(&Numeric::scaled(((*whole).into(), 0))),
+        Ok(match signed_literal(&expression).filter(|_| self.resolver.is_postgres) {
+            Some(ScalarValue::Int64(Some(whole))) if let Ok(small) = i32::try_from(whole) => lit(small),
+            Some(ScalarValue::UInt64(Some(whole))) => numeric_constant(&Numeric::scaled((whole.into(), 0))),
             Some(ScalarValue::Decimal128(Some(digits), _, scale)) => {
-                numeric_constant(&Numeric::read(&format!("{digits}e{}", -i32::from(*scale)))?)
+                numeric_constant(&Numeric::read(&format!("{digits}e{}", -i32::from(scale)))?)
             }
             _ => expression,
         })

@@ -76,12 +76,11 @@ pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<E
         }
         ("array_remove", [_, _]) if catalog.is_postgres => {
             let values = unnamed(arguments);
-            return template(
-                if is_null(&values[1]) { "array_compact($1)" } else { "array_remove_all($1, $2)" },
-                &values,
-            )
-            .map(Some);
+            // DataFusion's result is NULL if the element is.
+            let any = "CASE WHEN ($2) IS NULL THEN array_compact($1) ELSE array_remove_all($1, $2) END";
+            return template(if is_null(&values[1]) { "array_compact($1)" } else { any }, &values).map(Some);
         }
+        ("array_replace", [_, _, _]) if catalog.is_postgres => call.name = vec![Ident::new("array_replace_all")].into(),
         ("regexp_like" | "regexp_count", [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern))])
             if catalog.is_postgres =>
         {
