@@ -98,6 +98,14 @@ def test_generated_queries(db, theirs, count, part):
     assert equal > 0.95 * count, shortest(refused)
 
 
+def test_a_failed_parse_leaves_no_unnamed_statement(db):
+    message = random_sessions.message
+    with closing(RawSession(db.url)) as session:
+        for text in ["SELECT 1", "SELECT 1; SELECT 2"]:
+            session.exchange(message("P", "", text, bytes(2)) + message("S"))
+        assert session.exchange(message("B", "", "", bytes(6)) + message("S"))[0] == ("E", b"26000")
+
+
 def test_the_mean_of_decimals_keeps_their_fraction(db):
     for value in ["- -0.5", "-(-(0.5))", "arrow_cast(0.5, 'Decimal128(5, 2)')"]:
         assert db.connection.execute(f"SELECT avg({value})").fetchone() == (0.5,), value
@@ -136,8 +144,8 @@ def test_generated_sessions(db, peer, theirs, count):
             exchanges = random_sessions.session(rng, table)
             for done, messages in enumerate(exchanges, 1):
                 found, expected = ours.exchange(messages), other.exchange(messages)
-                # A stray `Bind` may repeat a row, or have a bad parameter that is never used.
-                if {("E", b"23505"), ("E", b"22P02")} & {reply for reply in expected if reply[0] == "E"}:
+                # A stray `Bind` may repeat a row, or have a bad parameter, which we report only when it is used.
+                if {("E", b"23505"), ("E", b"22P02"), ("E", b"22007")} & {reply for reply in expected if reply[0] == "E"}:
                     break
                 if found != expected and not name_two_mistakes(found, expected):
                     wrong.append("\n".join(map(str, ["session", *exchanges[:done], found, expected])))

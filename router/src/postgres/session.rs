@@ -292,6 +292,10 @@ impl<'a> Session<'a> {
     }
 
     fn prepare(&mut self, name: String, text: &str, types: Vec<u32>) -> Result<(), SqlError> {
+        // Even if this one fails, a later `Bind` must not run the earlier statement.
+        if name.is_empty() {
+            self.statements.remove("");
+        }
         let command = match split_statements(text)[..] {
             [] => Command::Empty,
             [statement] => Command::parse(statement)?,
