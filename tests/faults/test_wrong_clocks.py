@@ -123,6 +123,10 @@ class ThreeNodes(ClockCase):
             self.start_node(node)
         self.expect(f"cluster init --server {self.address(1)} --nodes 3 --shards 3 --if-absent")
         self.start_router()
+        self.wait_for("cluster status", "^degraded: the clock of n1 is 365 days behind: set it")
+        # n1 was the whole cluster at first. If n2 has taken its time then, the right time looks like a jump.
+        if "has jumped" in self.expect("cluster status"):
+            self.expect("cluster clocks confirm")
         self.wait_for("cluster status", "^degraded: the clock of n1 is 365 days behind: set it\n")
         self.expect("db create plant --retention 30d")
         self.write_rows()
