@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use meridian_env::{Env, Instant};
 use meridian_proto::v1;
+use meridian_raft::Generation;
 use meridian_types::{ClusterVersion, Failure, limits};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -29,6 +30,8 @@ pub(crate) struct Membership {
     pub(crate) nonce: u64,
     /// Random number that tells this process from any other with the same nonce.
     pub(crate) process_nonce: u64,
+    /// Generation with which the directory was opened.
+    pub(crate) generation_at_start: Generation,
     /// Newest version of formats and rules that this node can follow.
     pub(crate) newest: ClusterVersion,
     phase: watch::Sender<Phase>,
@@ -65,6 +68,7 @@ impl Membership {
         env: &Env,
         at: v1::Node,
         nonce: u64,
+        generation_at_start: Generation,
         newest: ClusterVersion,
     ) -> (Self, mpsc::Receiver<InitRequest>) {
         let (begin, init_requests) = mpsc::channel(1);
@@ -73,6 +77,7 @@ impl Membership {
             advertised: Arc::new(at),
             nonce,
             process_nonce: env.rng.u64(),
+            generation_at_start,
             newest,
             phase: watch::Sender::new(Phase::Waiting("it has just started".into())),
             asking: Arc::default(),

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_client::{Cluster, LoadHistory};
 use meridian_env::{Class, Env, Halt, Listener, Port, TaskSet, Tasks, deadline, listen};
-use meridian_raft::{Group, GroupSpec, Groups, GroupsConfig};
+use meridian_raft::{GenerationRecord, Group, GroupSpec, Groups, GroupsConfig};
 use meridian_types::{ClusterVersion, Code, Failure, GroupId, Incarnation, NodeId};
 use tokio::sync::{mpsc, watch};
 
@@ -102,12 +102,13 @@ async fn run_node(
 ) -> Result<(), RunError> {
     let mut data_dir = DataDir::open(&env, &config).boxed().await.map_err(Failure::from)?;
     fit_to_volume(&env, &mut config).boxed().await;
+    let generations = generation::read(&env, data_dir.path()).boxed().await;
     let data = bind(&env, &config.listen.data, Port::NodeData).await?;
     let mut raft = bind(&env, &config.listen.raft, Port::NodeRaft).await?;
     let web = bind(&env, &config.listen.http, Port::NodeHttp).await?;
     let listening = Addresses { data: data.local_addr(), raft: raft.local_addr(), http: web.local_addr() };
     let at = address::own(&config, &listening)?;
-    let (membership, init_requests) = Membership::new(&env, at, data_dir.nonce, config.newest);
+    let (membership, init_requests) = Membership::new(&env, at, data_dir.nonce, generations.own, config.newest);
     let service = NodeService::new(membership.clone());
     let closing = watch::Sender::new(false);
     let mut calls = TaskSet::new(&env);
@@ -123,7 +124,7 @@ async fn run_node(
         biased;
         () = &mut stop => None,
         // Boxed: the compiler cannot prove Send for nested borrows held across awaits (rust-lang/rust#102211).
-        entered = start.enter_cluster(&mut data_dir, init_requests, &mut tasks).boxed() => Some(entered),
+        entered = start.enter_cluster(&mut data_dir, generations, init_requests, &mut tasks).boxed() => Some(entered),
         never = serve::turn_away(&mut *raft, &service) => match never {},
     };
     let services = match entered {
@@ -219,6 +220,7 @@ impl NodeStart<'_> {
     async fn enter_cluster(
         &self,
         data_dir: &mut DataDir,
+        generations: GenerationRecord,
         init_requests: mpsc::Receiver<InitRequest>,
         tasks: &mut TaskSet<()>,
     ) -> Result<Services, RunError> {
@@ -234,7 +236,6 @@ impl NodeStart<'_> {
             duplicate::check_start(membership, &identity, known).boxed().await?;
         }
         let time = StoredTime::read(env, data_dir.path()).await;
-        let generations = generation::read(env, data_dir.path()).await;
         let groups = open_log(env, config, data_dir, &identity).await.map_err(|halt| match halt.is_data_lost {
             // No replica has run yet, so the process need not abort.
             true => RunError::Start(Failure::new(Code::LostDisk, halt.reason)),

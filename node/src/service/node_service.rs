@@ -119,6 +119,11 @@ impl NodeService {
             }
             (Phase::Stopping, services) => (v1::Phase::Stopping, String::new(), services),
         };
+        // A call that a router sends to a starting node may arrive once that serves, so the router must know by now
+        // whether the directory is an older copy.
+        let at_start = self.membership.generation_at_start.0;
+        let generation = Some(v1::DirectoryGeneration { at_start, current: at_start });
+        let starting = v1::NodeStatusReply { generation, ..Default::default() };
         v1::NodeStatusReply {
             phase: phase.into(),
             at: Some((*self.membership.advertised).clone()),
@@ -129,7 +134,7 @@ impl NodeService {
             waits_for,
             disk: self.disk.report(),
             requires_tls: !Plaintext::of(&*self.env.net).cluster,
-            ..services.map(|services| member_status(services, has_formation)).unwrap_or_default()
+            ..services.map_or(starting, |services| member_status(services, has_formation))
         }
     }
 

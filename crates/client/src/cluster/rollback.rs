@@ -91,6 +91,7 @@ pub(crate) struct RollbackDetector {
 
 #[derive(Clone, Copy, Debug)]
 struct SeenGeneration {
+    node: NodeId,
     generation: u64,
     process: u64,
 }
@@ -105,17 +106,29 @@ impl RollbackDetector {
         // Answers may overtake each other, so each is compared with what was known before its call.
         let before = self.seen.lock().clone();
         let status = node.node_status(short_status_request()).await?.into_inner();
-        let is_checked = status.cluster == cluster && self.is_enabled.load(Ordering::Relaxed);
-        let Some(generation) = status.generation.filter(|_| is_checked) else { return Ok(status) };
-        if before.get(&status.nonce).is_some_and(|seen| seen.is_ahead_of(status.process, generation)) {
-            self.found.send_replace(Some(NodeId(status.node)));
+        self.compare(&before, &status, cluster).map(|()| status)
+    }
+
+    fn compare(
+        &self,
+        before: &BTreeMap<u64, SeenGeneration>,
+        status: &v1::NodeStatusReply,
+        cluster: &str,
+    ) -> Result<(), Status> {
+        let is_enabled = self.is_enabled.load(Ordering::Relaxed);
+        let Some(generation) = status.generation.filter(|_| is_enabled) else { return Ok(()) };
+        // A node that is starting names no cluster yet, but its nonce tells which directory it has.
+        if let Some(seen) = before.get(&status.nonce).filter(|seen| seen.is_ahead_of(status.process, generation)) {
+            self.found.send_replace(Some(seen.node));
             return Err(Status::unavailable("the node runs on an older copy of its data directory: try again"));
         }
         let mut seen = self.seen.lock();
-        if seen.get(&status.nonce).is_none_or(|seen| seen.generation <= generation.current) {
-            seen.insert(status.nonce, SeenGeneration { generation: generation.current, process: status.process });
+        let is_newest = seen.get(&status.nonce).is_none_or(|seen| seen.generation <= generation.current);
+        if is_newest && status.node != 0 && status.cluster == cluster {
+            let (node, process) = (NodeId(status.node), status.process);
+            seen.insert(status.nonce, SeenGeneration { node, generation: generation.current, process });
         }
-        Ok(status)
+        Ok(())
     }
 }
 
@@ -132,8 +145,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_older_image_is_noticed_while_its_node_is_still_starting() {
+        let detector = RollbackDetector { is_enabled: true.into(), ..Default::default() };
+        let compare = |(node, cluster): (u32, &str), process, at_start| {
+            let generation = Some(v1::DirectoryGeneration { at_start, current: at_start });
+            let cluster = cluster.to_owned();
+            let status = v1::NodeStatusReply { nonce: 7, node, cluster, process, generation, ..Default::default() };
+            let before = detector.seen.lock().clone();
+            detector.compare(&before, &status, "own").is_ok()
+        };
+        assert!(compare((3, "own"), 1, 5) && compare((0, ""), 2, 5));
+        assert!(!compare((0, ""), 3, 4));
+        assert_eq!(*detector.found.borrow(), Some(NodeId(3)));
+    }
+
+    #[test]
     fn a_restart_is_no_rollback_but_an_older_image_is() {
-        let seen = SeenGeneration { generation: 5, process: 1 };
+        let seen = SeenGeneration { node: NodeId(1), generation: 5, process: 1 };
         for (process, at_start, current, is_rollback) in
             [(1, 2, 5, false), (1, 2, 4, true), (2, 5, 5, false), (2, 7, 9, false), (2, 4, 9, true)]
         {
