@@ -20,7 +20,7 @@ mod arrow {
     pub(crate) use arrow_buffer as datatypes;
 }
 
-mod common {
+mod text_errors {
     pub(crate) type DataFusionError = String;
     pub(crate) type Result<T> = std::result::Result<T, String>;
 }
@@ -43,6 +43,7 @@ use sql::calendar::text::WrittenTime;
 use sql::lines::text_record;
 use sql::numeric::Numeric;
 use sql::numeric::pattern::write_number;
+use text_errors as common;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let Some((choice, bytes)) = bytes.split_first() else { return };

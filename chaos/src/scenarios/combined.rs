@@ -1,6 +1,6 @@
 //! Simulation of all features at once, in a cluster with TLS and tokens. Backups, resizes, moves, series that come and
 //! go, revocations and readers of the change feed meet each other, orderly stops, and faults that overlap. So do the
-//! cold tier, metrics and restore points, each in half of the seeds. With restore points, the operator undoes a mistake.
+//! cold tier, metrics and restore points, each in half of the seeds. A seed with restore points ends in an undo.
 
 mod faults; // draws the faults of a round
 mod features; // the parts that only some seeds have

@@ -80,7 +80,7 @@ impl MetaReplica {
         })
     }
 
-    /// Returns this node's catalogue once it has everything that was decided before the call, unless that takes too long.
+    /// Returns this node's catalogue once it has all that was decided before the call, unless that takes too long.
     pub(crate) async fn newest_catalogue(&self) -> Option<Arc<Catalogue>> {
         let context = Context::own(self.env.clock.now() + REFRESH_MAX);
         let newest = self.process.client.refresh(&context).await.ok()?.version;

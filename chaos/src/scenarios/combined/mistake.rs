@@ -23,7 +23,7 @@ pub(super) async fn make_and_undo_a_mistake(clients: &ResizeClients<'_>, is_tier
         wait_for_point(bed).await?;
         let at = bed.env.clock.wall();
         bed.sleep_ms(100..300).await;
-        // A move into the cold tier leaves a gap in the restore points, which rows that are then deleted do not survive.
+        // A move into the cold tier leaves a gap in the restore points. No undo brings back rows from after a gap.
         if !is_tiered {
             clients.write(WriteForm::Rows, 0, clients.row_of_every_pod(clients.now())).await?;
             wait_for_point(bed).await?;
