@@ -145,7 +145,7 @@ def test_generated_sessions(db, peer, theirs, count):
             for done, messages in enumerate(exchanges, 1):
                 found, expected = ours.exchange(messages), other.exchange(messages)
                 # A stray `Bind` may repeat a row, or have a bad parameter, which we report only when it is used.
-                if {("E", b"23505"), ("E", b"22P02"), ("E", b"22007")} & {reply for reply in expected if reply[0] == "E"}:
+                if {b"23505", b"22P02", b"22007"} & {code for kind, code in expected if kind == "E"}:
                     break
                 if found != expected and not name_two_mistakes(found, expected):
                     wrong.append("\n".join(map(str, ["session", *exchanges[:done], found, expected])))
