@@ -40,14 +40,20 @@ pub(super) struct PolledTasks(Mutex<BTreeMap<u64, (Instant, SharedOutcome)>>);
 
 /// Serves `RunColdTask`.
 pub(crate) async fn poll(cold: &ColdTier, request: v1::ColdTaskRequest) -> Outcome {
-    let now = cold.env.clock.now();
+    let (now, id) = (cold.env.clock.now(), request.id);
+    let is_of_restore = matches!(request.task, Some(Task::StoreObject(_)));
     let outcome = {
         let mut tasks = cold.tasks.0.lock();
-        let (called, outcome) = tasks.entry(request.id).or_insert_with(|| (now, start(cold, request)));
+        let (called, outcome) = tasks.entry(id).or_insert_with(|| (now, start(cold, request)));
         *called = now;
         outcome.clone()
     };
     let Ok(ended) = deadline(&*cold.env.clock, now + CALL_MAX, outcome).await else { return Ok(<_>::default()) };
+    // A restore repeats its call after a failure that may pass. Other commands begin a new task, and so can limit their
+    // attempts at one that fails only after hours.
+    if is_of_restore && ended.is_err() {
+        cold.tasks.0.lock().remove(&id);
+    }
     ended.map(|reply| v1::ColdTaskReply { done: true, ..reply })
 }
 

@@ -1,18 +1,18 @@
-//! A node whose catalogue is behind.
+//! A node whose catalogue is behind, or that has none yet.
 
 use std::time::Duration;
 
 use meridian_client::{Cluster, connect};
 use meridian_env::{Class, real};
 use meridian_proto::v1;
+use meridian_proto::v1::cold_task_request::Task;
 
 use crate::held_work::HeldWork;
-use crate::nodes::{PATIENCE, anywhere, config, start, three, until};
+use crate::nodes::{PATIENCE, anywhere, config, start, status, three, until};
 use crate::write;
 
-/// A command does not repeat every step of a restore, so such a step must wait until its node has caught up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_step_of_a_restore_waits_for_a_catalogue_that_is_behind() {
+async fn a_step_of_a_restore_waits_for_its_catalogue_and_can_be_repeated() {
     let env = real::env().expect("the real world");
     let (slow_env, work) = HeldWork::wrap(env.clone(), &[]);
     let dir = tempfile::tempdir().expect("a directory");
@@ -41,8 +41,34 @@ async fn a_step_of_a_restore_waits_for_a_catalogue_that_is_behind() {
     };
     let (refusal, _) = tokio::join!(seed(), release);
     assert!(refusal.contains("knows of no restore"), "{refusal}");
+
+    // No store is known here. The second call shows that the task begins anew.
+    let mut tier = v1::cold_tier_client::ColdTierClient::new(connect(&env, &slow.at.data));
+    for (task, text) in [(Some(Task::StoreObject(<_>::default())), "is behind"), (None, "has no kind")] {
+        let request = v1::ColdTaskRequest { node, id: 1, shard: 99, task };
+        let refusal = loop {
+            if let Err(refusal) = tier.run_cold_task(request.clone()).await {
+                break refusal;
+            }
+        };
+        assert!(refusal.message().contains(text), "{refusal}");
+    }
     nodes.push(slow);
     for node in nodes {
         node.stop().await;
     }
+}
+
+/// Routers compare it before their first call, which may arrive just after the node has begun to serve.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_tells_its_generation_before_it_names_a_cluster() {
+    let env = real::env().expect("the real world");
+    let dir = tempfile::tempdir().expect("a directory");
+    let settings = config(dir.path(), anywhere(), "r1", &[]);
+    start(&env, settings.clone()).await.stop().await;
+    env.disk.replace(&dir.path().join("generation.toml"), b"generation = 7\nnodes = []").expect("written");
+    let node = start(&env, settings).await;
+    let told = status(&env, &node.at.data).await;
+    assert_eq!((&*told.cluster, told.generation.map(|generation| generation.at_start)), ("", Some(7)));
+    node.stop().await;
 }
