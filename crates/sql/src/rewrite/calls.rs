@@ -76,9 +76,15 @@ pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<E
         }
         ("array_remove", [_, _]) if catalog.is_postgres => {
             let values = unnamed(arguments);
-            // DataFusion's result is NULL if the element is.
-            let any = "CASE WHEN ($2) IS NULL THEN array_compact($1) ELSE array_remove_all($1, $2) END";
-            return template(if is_null(&values[1]) { "array_compact($1)" } else { any }, &values).map(Some);
+            // DataFusion's result is NULL if the element is. The last form doubles with each call that is nested in it.
+            let sql = match &values[1] {
+                element if is_null(element) => "array_compact($1)",
+                Expr::Value(element) if !matches!(element.value, ast::Value::Placeholder(_)) => {
+                    "array_remove_all($1, $2)"
+                }
+                _ => "CASE WHEN ($2) IS NULL THEN array_compact($1) ELSE array_remove_all($1, $2) END",
+            };
+            return template(sql, &values).map(Some);
         }
         ("array_replace", [_, _, _]) if catalog.is_postgres => call.name = vec![Ident::new("array_replace_all")].into(),
         ("regexp_like" | "regexp_count", [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern))])
