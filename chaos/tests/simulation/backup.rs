@@ -1,6 +1,6 @@
 //! Backups, restores and recoveries under faults.
 
-use crate::{jobs, must_hold, must_repeat};
+use crate::{jobs, must_hold, must_repeat, sweep_length};
 
 #[test]
 fn backups_hold() {
@@ -16,12 +16,12 @@ fn recoveries_hold() {
 #[ignore = "long: .ci/full seeds"]
 fn more_backups_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("backup", seed));
-    must_hold(&["backup", "--seeds", "1..501", "--jobs", &jobs()]);
+    must_hold(&["backup", "--seeds", &format!("1..{}", 1 + sweep_length()), "--jobs", &jobs()]);
 }
 
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn more_recoveries_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("recovery", seed));
-    must_hold(&["recovery", "--seeds", "1..101", "--jobs", &jobs()]);
+    must_hold(&["recovery", "--seeds", &format!("1..{}", 1 + sweep_length()), "--jobs", &jobs()]);
 }

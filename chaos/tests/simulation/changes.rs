@@ -1,6 +1,6 @@
 //! The change feed and continuous queries under faults.
 
-use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+use crate::{fresh_seeds, jobs, must_hold, must_repeat, sweep_length};
 
 #[test]
 fn a_seed_holds() {
@@ -13,5 +13,5 @@ fn a_seed_holds() {
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("changes", seed));
-    must_hold(&["changes", "--seeds", &fresh_seeds(1_000), "--jobs", &jobs()]);
+    must_hold(&["changes", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }

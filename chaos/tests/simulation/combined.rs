@@ -1,6 +1,6 @@
 //! All features at once, under all faults.
 
-use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+use crate::{fresh_seeds, jobs, must_hold, must_repeat, sweep_length};
 
 /// This seed is short, and has the cold tier, metrics and a follower.
 #[test]
@@ -26,5 +26,5 @@ fn a_follower_begins_as_soon_as_the_nodes_are_back() {
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("combined", seed));
-    must_hold(&["combined", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
+    must_hold(&["combined", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }

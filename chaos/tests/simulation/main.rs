@@ -56,3 +56,8 @@ fn fresh_seeds(count: u64) -> String {
 fn jobs() -> String {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().min(256)).to_string()
 }
+
+/// Returns the number of seeds that a long test gives to one scenario.
+fn sweep_length() -> u64 {
+    std::env::var("MERIDIAN_TEST_SWEEP").map_or(100, |count| count.parse().expect("MERIDIAN_TEST_SWEEP is a number"))
+}

@@ -1,6 +1,6 @@
 //! Thinning and rules under faults.
 
-use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+use crate::{fresh_seeds, jobs, must_hold, must_repeat, sweep_length};
 
 #[test]
 fn a_seed_holds() {
@@ -11,5 +11,5 @@ fn a_seed_holds() {
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("metrics", seed));
-    must_hold(&["metrics", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
+    must_hold(&["metrics", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }

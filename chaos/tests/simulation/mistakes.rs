@@ -1,6 +1,6 @@
 //! An operator who makes mistakes.
 
-use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+use crate::{fresh_seeds, jobs, must_hold, must_repeat, sweep_length};
 
 #[test]
 fn a_seed_holds() {
@@ -18,5 +18,5 @@ fn two_claims_in_different_stores_do_not_confirm_each_other() {
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("mistakes", seed));
-    must_hold(&["mistakes", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
+    must_hold(&["mistakes", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }

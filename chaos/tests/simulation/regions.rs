@@ -1,6 +1,6 @@
 //! Bounded staleness, readers and sessions under faults.
 
-use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+use crate::{fresh_seeds, jobs, must_hold, must_repeat, sweep_length};
 
 #[test]
 fn reads_from_a_far_region_hold() {
@@ -11,5 +11,5 @@ fn reads_from_a_far_region_hold() {
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
     (1..4).for_each(|seed| must_repeat("regions", seed));
-    must_hold(&["regions", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
+    must_hold(&["regions", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }

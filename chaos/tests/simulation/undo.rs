@@ -1,6 +1,6 @@
 //! Restore points, renames and undrops under faults.
 
-use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+use crate::{fresh_seeds, jobs, must_hold, must_repeat, sweep_length};
 
 #[test]
 fn a_seed_of_restore_points_holds() {
@@ -16,12 +16,12 @@ fn a_seed_of_names_holds() {
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_of_restore_points_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("follow", seed));
-    must_hold(&["follow", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
+    must_hold(&["follow", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }
 
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_of_names_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("names", seed));
-    must_hold(&["names", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
+    must_hold(&["names", "--seeds", &fresh_seeds(sweep_length()), "--jobs", &jobs()]);
 }
