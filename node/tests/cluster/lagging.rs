@@ -8,7 +8,7 @@ use meridian_proto::v1;
 use meridian_proto::v1::cold_task_request::Task;
 
 use crate::held_work::HeldWork;
-use crate::nodes::{PATIENCE, anywhere, config, start, status, three, until};
+use crate::nodes::{PATIENCE, anywhere, config, init, start, status, three, until};
 use crate::write;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,11 +64,19 @@ async fn a_step_of_a_restore_waits_for_its_catalogue_and_can_be_repeated() {
 async fn a_node_tells_its_generation_before_it_names_a_cluster() {
     let env = real::env().expect("the real world");
     let dir = tempfile::tempdir().expect("a directory");
-    let settings = config(dir.path(), anywhere(), "r1", &[]);
-    start(&env, settings.clone()).await.stop().await;
-    env.disk.replace(&dir.path().join("generation.toml"), b"generation = 7\nnodes = []").expect("written");
-    let node = start(&env, settings).await;
+    let [member, waiting] = ["member", "waiting"].map(|name| config(&dir.path().join(name), anywhere(), "r1", &[]));
+    let node = start(&env, member.clone()).await;
+    init(&env, &node.at.data, 1, 1).await.expect("the cluster begins");
+    let counted = until(&env, &node.at.data, |status| status.generation.is_some_and(|told| told.current > 0)).await;
+    node.stop().await;
+
+    // A node without a cluster stays as a member is at its start.
+    start(&env, waiting.clone()).await.stop().await;
+    let stored = env.disk.read(&member.data.join("generation.toml"), 1 << 10).expect("it is stored");
+    env.disk.replace(&waiting.data.join("generation.toml"), &stored).expect("it is copied");
+    let node = start(&env, waiting).await;
     let told = status(&env, &node.at.data).await;
-    assert_eq!((&*told.cluster, told.generation.map(|generation| generation.at_start)), ("", Some(7)));
+    assert_eq!(told.cluster, "");
+    assert!(told.generation.map(|told| told.at_start) >= counted.generation.map(|counted| counted.current));
     node.stop().await;
 }
