@@ -22,6 +22,14 @@ fn a_follower_begins_as_soon_as_the_nodes_are_back() {
     must_hold(&["combined", "--seed", "881481"]);
 }
 
+/// The second router has not yet heard of the undo when it is asked.
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn no_router_reads_the_replaced_database_after_an_undo() {
+    must_hold(&["combined", "--seed", "5000199"]);
+    must_hold(&["combined", "--seed", "5000760"]);
+}
+
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {

@@ -157,7 +157,7 @@ impl<'a> UndoRun<'a> {
                     drop(session.within(CLEAN_UP_MAX, self.restore.step(CatalogueStep::End(false))).await);
                 }
                 Err(_) => drop(session.within(CLEAN_UP_MAX, self.end_pause()).await),
-                Ok(_) => {}
+                Ok(_) => self.await_new_names().await,
             }
             outcome
         };
@@ -263,13 +263,40 @@ impl<'a> UndoRun<'a> {
             if !catalogue.undos().get(&id).ok_or(Refused::RestoreEnded)?.is_paused {
                 break;
             }
-            if !self.spec.replaced.iter().any(|database| catalogue.is_pending(*database)) {
+            if !self.has_pending_fence(&catalogue) {
                 return Ok(true);
             }
             known = Some(catalogue);
             session.pause(attempt.min(1)).await;
         }
         Ok(false)
+    }
+
+    /// Waits until the shards refuse routers that have missed the publication, and would read the replaced database.
+    async fn await_new_names(&self) {
+        let session = self.restore.session;
+        let fenced = async {
+            let mut known = None;
+            for attempt in 0.. {
+                let catalogue = session.catalogue_unless(known.as_ref()).await?;
+                if !self.has_pending_fence(&catalogue) {
+                    break;
+                }
+                known = Some(catalogue);
+                session.pause(attempt).await;
+            }
+            Ok(())
+        };
+        if let Err(failure) = session.interruptible(session.within(session.timeout, fenced)).await {
+            session.notice(format!(
+                "warning: the undo is complete, but queries may still read the replaced database until all shards have \
+                 learned of it: see `meridian cluster status`; {failure}"
+            ));
+        }
+    }
+
+    fn has_pending_fence(&self, catalogue: &Catalogue) -> bool {
+        self.spec.replaced.iter().any(|database| catalogue.is_pending(*database))
     }
 
     async fn end_pause(&self) -> Result<(), Failure> {
