@@ -22,6 +22,13 @@ fn a_follower_begins_as_soon_as_the_nodes_are_back() {
     must_hold(&["combined", "--seed", "881481"]);
 }
 
+/// The replica that a backup has pinned moves away, and then one of its objects is deleted.
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn a_backup_begins_again_if_its_replica_no_longer_keeps_its_objects() {
+    must_hold(&["combined", "--seed", "5000049"]);
+}
+
 /// The second router has not yet heard of the undo when it is asked.
 #[test]
 #[ignore = "long: .ci/full seeds"]

@@ -180,7 +180,23 @@ pub(crate) async fn read_object(
     let (object, end) =
         object.zip(end).ok_or_else(|| Failure::new(Code::BadRequest, "invalid name or range of an object"))?;
     let (store, marker) = backups.cold.store_of(&backups.meta.catalogue(), shard)?;
-    Ok(v1::ReadFileReply { data: store.read(shard, marker, object, request.offset..end).await? })
+    match store.read(shard, marker, object, request.offset..end).await {
+        Err(failure) if failure.code == Code::DamagedObject => {
+            check_still_placed(backups, request.pin, shard).await.and(Err(failure))
+        }
+        read => Ok(v1::ReadFileReply { data: read? }),
+    }
+}
+
+/// A pin keeps objects in the store only while the catalogue has its replica. Once that has moved away, a missing
+/// object is no loss, and the backup must begin again with another replica.
+async fn check_still_placed(backups: &Backups, pin: Option<v1::PinRef>, shard: ShardId) -> Result<(), Failure> {
+    // The pin of a survivor has no replica.
+    let Ok(check) = pinned(backups, pin, |pins, shard| pins.checks.get(&shard).cloned()) else { return Ok(()) };
+    let replica = check.lock().replica;
+    let catalogue = backups.meta.newest_catalogue().await.ok_or_else(|| not_ready("the catalogue is behind here"))?;
+    let placed = catalogue.shards().get(&shard).and_then(|shard| catalogue.replica_on(shard, backups.process.id));
+    if placed == Some(replica) { Ok(()) } else { Err(not_ready("its replica has left the node during the backup")) }
 }
 
 /// Takes the replica out of service if it still uses the file, and others can take its place.
