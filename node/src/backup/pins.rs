@@ -191,8 +191,10 @@ pub(crate) async fn read_object(
 /// A pin keeps objects in the store only while the catalogue has its replica. Once that has moved away, a missing
 /// object is no loss, and the backup must begin again with another replica.
 async fn check_still_placed(backups: &Backups, pin: Option<v1::PinRef>, shard: ShardId) -> Result<(), Failure> {
+    // The pin may have ended during the read, and then keeps nothing either.
+    let check = pinned(backups, pin, |pins, shard| pins.files.get(&shard).map(|_| pins.checks.get(&shard).cloned()))?;
     // The pin of a survivor has no replica.
-    let Ok(check) = pinned(backups, pin, |pins, shard| pins.checks.get(&shard).cloned()) else { return Ok(()) };
+    let Some(check) = check else { return Ok(()) };
     let replica = check.lock().replica;
     let catalogue = backups.meta.newest_catalogue().await.ok_or_else(|| not_ready("the catalogue is behind here"))?;
     let placed = catalogue.shards().get(&shard).and_then(|shard| catalogue.replica_on(shard, backups.process.id));
