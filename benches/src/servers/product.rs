@@ -121,6 +121,8 @@ impl Product {
                 // of a run.
                 command.args(["-retentionPeriod=100y", "-search.maxQueryDuration=10m"]);
                 command.args(["-search.maxUniqueTimeseries=20000000", "-search.latencyOffset=1ms"]);
+                // By default it closes a connection after two minutes, and a steady run takes longer.
+                command.arg("-http.connTimeout=24h");
             }
             Self::InfluxDb => influx(&mut command, place),
             Self::Prometheus => {
