@@ -34,6 +34,13 @@ def at_once(count: int, call: Callable[[Item], Outcome], items: Sequence[Item]) 
         return list(pool.map(call, itertools.islice(itertools.cycle(items), count)))
 
 
+def workers_of(router: int) -> list[int]:
+    """Leaves out a child that has not begun its own program: until then, it shares the router's memory."""
+    children = " ".join(path.read_text() for path in Path(f"/proc/{router}/task").glob("*/children")).split()
+    command = Path(f"/proc/{router}/cmdline").read_bytes()
+    return [int(child) for child in children if Path(f"/proc/{child}/cmdline").read_bytes() != command]
+
+
 class SmallRouter(SecuredCluster):
     """Has the databases `a` and `b`, the token `user` with all roles on `a`, and `writer`, which only writes to `b`."""
 
@@ -58,8 +65,7 @@ class SmallRouter(SecuredCluster):
         def sample() -> None:
             while not ended.wait(0.01):
                 with contextlib.suppress(OSError):
-                    lists = [path.read_text() for path in Path(f"/proc/{router}/task").glob("*/children")]
-                    sums.append(sum(process_sizes(one).get("RssAnon", 0) for one in [router, *" ".join(lists).split()]))
+                    sums.append(sum(process_sizes(one).get("RssAnon", 0) for one in [router, *workers_of(router)]))
 
         sampler = threading.Thread(target=sample)
         sampler.start()
