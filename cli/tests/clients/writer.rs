@@ -189,6 +189,17 @@ fn numbered(writer: &mut Writer) -> usize {
     (0..SERIES).filter(|host| writer.series("m", &key(*host)).number().is_some()).count()
 }
 
+/// Writes a round until the writer knows the number of each series. A shard may answer so late that the router repeats
+/// its frame, and a repetition learns no numbers.
+async fn write_by_key(env: &Env, writer: &mut Writer, round: i64) {
+    until(env, async || {
+        assert_eq!(write(writer, round).await, all_stored(), "round {round}");
+        let count = numbered(writer);
+        if count == SERIES as usize { Ok(()) } else { Err(format!("only {count} series have a number")) }
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_writer_calls_stored_is_there() {
     let env = real::env().expect("the real world");
@@ -200,13 +211,7 @@ async fn what_a_writer_calls_stored_is_there() {
 
     let settings = WriterSettings { patience: patience(), ..WriterSettings::default() };
     let mut writer = Writer::open(&env, connect(&env, &first.at), DATABASE, settings);
-    // A new shard may answer so late that the router repeats its frame, and a repetition learns no numbers.
-    until(&env, async || {
-        assert_eq!(write(&mut writer, 0).await, all_stored(), "by key");
-        let count = numbered(&mut writer);
-        if count == SERIES as usize { Ok(()) } else { Err(format!("only {count} series have a number")) }
-    })
-    .await;
+    write_by_key(&env, &mut writer, 0).await;
     assert_eq!(write(&mut writer, 1).await, all_stored(), "by number");
     assert_eq!(operator.count().await, 2 * SERIES as u64);
 
@@ -222,8 +227,7 @@ async fn what_a_writer_calls_stored_is_there() {
     // A series number belongs to one shard and one database, so the new database has other numbers.
     operator.drop_it().await;
     operator.create().await;
-    assert_eq!(write(&mut writer, 3).await, all_stored(), "by key once more");
-    assert_eq!(numbered(&mut writer), SERIES as usize, "all are told anew");
+    write_by_key(&env, &mut writer, 3).await;
     assert_eq!(operator.count().await, SERIES as u64);
 
     // The stream is gone with its router, and the next one is found at the same address.
