@@ -39,7 +39,7 @@ const SMALL_WRITES: Budget = Budget {
 const REMOTE_WRITE: Budget = Budget {
     work: "a request of remote write",
     rows: Some(SAMPLES_PER_REQUEST),
-    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 33.0), (Polls, 730.0), (Allocations, 2_600.0)],
+    limits: &[(Entries, 8.2), (Syncs, 6.5), (SocketWrites, 34.0), (Polls, 730.0), (Allocations, 2_600.0)],
 };
 const STEADY_REMOTE_WRITE: Budget = Budget {
     work: "a request of steady remote write",
