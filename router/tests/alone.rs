@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Env, real};
+use meridian_env::{ChannelSettings, Env, real};
 use meridian_proto::{failure_of, v1};
 use meridian_router::{Config, RouterAddresses, RunError, run};
 use meridian_types::Code;
@@ -129,7 +129,9 @@ async fn check_late(env: &Env, http: &str) {
 }
 
 async fn check_grpc(env: &Env, grpc: &str) {
-    let channel = meridian_env::channel(Arc::clone(&env.net), grpc, Default::default());
+    // The router shares this thread, so no ping is answered while a million rows are encoded or decoded.
+    let patient = ChannelSettings { keep_alive_timeout: Duration::from_mins(5), ..Default::default() };
+    let channel = meridian_env::channel(Arc::clone(&env.net), grpc, patient);
     let mut data = v1::data_client::DataClient::new(channel.clone());
     let write = v1::WriteRequest { database: "d".into(), ..Default::default() };
     let failure = failure_of(&data.write(write).await.expect_err("no node is there"), true);
