@@ -7,10 +7,11 @@ import collections
 import os
 from dataclasses import replace
 
+import httpx
 import pytest
 
 from harness.processes import wait_until
-from harness.prometheus_api import PrometheusApi, data_of, difference, succeeded
+from harness.prometheus_api import PrometheusApi, data_of, difference, series_name, succeeded
 from harness.prometheus_peers import PeerTest, is_prometheus_3
 from harness.random_promql import RandomPromql
 from harness.settings import SEED
@@ -56,12 +57,33 @@ class RandomQueries(PeerTest):
             times = draw.times()
             expected = prometheus.evaluate(query, **times)
             outcomes[outcome(expected)] += 1
-            if fault := compare(query, self.meridian.evaluate(query, **times), expected):
+            found = self.meridian.evaluate(query, **times)
+            if found.is_success and "step" in times and "same labelset" in expected.text:
+                expected = step_by_step(prometheus, query, **times)
+            if fault := compare(query, found, expected):
                 faults.append((query, f"{times}: {fault}"))
         print(f"seed {SEED}: {dict(outcomes)}")
         shortest = sorted(faults, key=lambda fault: len(fault[0]))[:30]
         self.assertEqual(len(faults), 0, "".join(f"\n{query}\n    {fault}" for query, fault in shortest))
         self.assertGreater(outcomes["with data"], count / 2)
+
+
+def step_by_step(prometheus, query, start, end, step):
+    """Answers a range query by instant queries.
+
+    Older servers refuse a range in which two series have the same labels without their names, even if they never meet.
+    """
+    query = query.replace("start()", str(start)).replace("end()", str(end))
+    matrix = {}
+    for time in range(start, end + 1, step):
+        answer = prometheus.evaluate(query, time=time)
+        if answer.is_error:
+            return answer
+        for one in data_of(answer)["result"]:
+            whole = matrix.setdefault(series_name(one["metric"]), {"metric": one["metric"], "values": []})
+            whole["values"].append(one["value"])
+    data = {"resultType": "matrix", "result": list(matrix.values())}
+    return httpx.Response(200, json={"status": "success", "data": data})
 
 
 def outcome(answer):
