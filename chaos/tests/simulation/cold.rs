@@ -7,6 +7,12 @@ fn a_seed_holds() {
     must_hold(&["cold", "--seed", "1"]);
 }
 
+/// A leader is paused after an upload. It asks the voters for its object once the next leader has deleted that.
+#[test]
+fn the_swept_object_of_a_void_job_is_no_sign_of_another_store() {
+    must_hold(&["cold", "--seed", "153217461005"]);
+}
+
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt, stream};
-use meridian_engine::ObjectId;
+use meridian_engine::{ColdObject, ObjectId};
 use meridian_env::{Context, deadline};
 use meridian_proto::v1::{self, MarkerAction};
 use meridian_types::{Code, Failure, HistoryPosition, Incarnation, Mutant, NodeId, ShardId};
@@ -39,7 +39,7 @@ pub(super) async fn run(shard: &LedShard) -> Infallible {
             let mut users =
                 catalogue.shards().keys().filter(|id| catalogue.cold_store_of(**id) == Some(&shard.store.name));
             let is_needed = users.next() == Some(&shard.id) || shard.work.objection.lock().is_some();
-            if !is_needed || shard.claim_store(Vec::new()).await.is_ok() {
+            if !is_needed || shard.claim_store(&[]).await.is_ok() {
                 due = clock.now() + RENEW_EVERY;
             }
         }
@@ -52,21 +52,32 @@ impl LedShard {
     pub(super) async fn check_store(&self) -> Result<(), Failure> {
         let has_objection = self.work.objection.lock().is_some();
         match has_objection {
-            true => self.claim_store(Vec::new()).await,
+            true => self.claim_store(&[]).await,
             false => check(&self.cold.meta, &self.store, self.marker).await.map(drop),
         }
     }
 
-    /// Writes a new position into the store, and has the voters find it and these objects in theirs.
-    pub(super) async fn claim_store(&self, objects: Vec<v1::StoredObject>) -> Result<(), Failure> {
+    /// Writes a new position into the store, and has the voters find it and these objects of one job in theirs.
+    pub(super) async fn claim_store(&self, objects: &[ColdObject]) -> Result<(), Failure> {
         let earlier = check(&self.cold.meta, &self.store, self.marker).await;
         // The store reports that itself, and its end.
         let earlier = earlier.inspect_err(|_| *self.work.objection.lock() = None)?;
         let voters = self.group.members().voters.into_values().collect();
-        let claimed = Box::pin(claim(&self.cold.meta, &self.store, self.marker, &voters, objects, earlier)).await;
+        let stored = objects.iter().map(|object| v1::StoredObject {
+            shard: self.id.0,
+            incarnation: object.id.incarnation.0,
+            name: object.id.name(),
+            bytes: object.bytes,
+        });
+        let stored = stored.collect();
+        let claimed = Box::pin(claim(&self.cold.meta, &self.store, self.marker, &voters, stored, earlier)).await;
         match &claimed {
             Ok(()) => *self.work.objection.lock() = None,
             Err(failure) if failure.code == Code::OtherHistory => {
+                // A sweep deletes the objects of a void job, so their lack says nothing about the store.
+                if let Some(object) = objects.first() {
+                    self.confirm_open(object.id.job).await?;
+                }
                 *self.work.objection.lock() = Some(failure.message.clone());
             }
             Err(_) => {}

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use meridian_engine::{ColdCommand, ColdJob, ColdJobError, JobKind, JobStep, ObjectRecord, ObjectTarget};
 use meridian_env::{Class, Env, Open, run};
-use meridian_proto::v1;
 use meridian_types::{Code, Failure, limits};
 
 use super::leader::LedShard;
@@ -49,14 +48,9 @@ async fn finish(shard: &LedShard, job: u64) -> Result<u64, Failure> {
     let rows = rows.ok_or_else(|| Failure::new(Code::Moved, format!("the leader of {} has changed", shard.id)))?;
     let (objects, hash) = write_objects(shard, rows).await?;
     votes::await_majority(shard, job, hash, env.clock.now() - began).await?;
-    let stored = objects.iter().map(ObjectRecord::summary).map(|object| v1::StoredObject {
-        shard: shard.id.0,
-        incarnation: object.id.incarnation.0,
-        name: object.id.name(),
-        bytes: object.bytes,
-    });
-    shard.claim_store(stored.collect()).await?;
-    let (count, bytes) = (objects.len(), objects.iter().map(|object| object.summary().bytes).sum::<u64>());
+    let stored = Vec::from_iter(objects.iter().map(ObjectRecord::summary));
+    shard.claim_store(&stored).await?;
+    let (count, bytes) = (stored.len(), stored.iter().map(|object| object.bytes).sum::<u64>());
     let commit = ColdCommand::Commit { job, objects };
     if commit.encode().len() > limits::FRAME_BYTES_MAX {
         shard.work.halvings.fetch_add(1, Ordering::Relaxed);

@@ -90,6 +90,13 @@ impl LedShard {
         unconfirmed.confirm().await.map_err(|_| not_leading(&self.cold.process, self.id))
     }
 
+    /// Fails unless the job may still commit, even by the entries of a later leader.
+    pub(super) async fn confirm_open(&self, job: u64) -> Result<(), Failure> {
+        self.confirm_leading().await?;
+        let is_open = self.look(move |machine| machine.engine().open_cold_job() == Some(job)).await;
+        if is_open { Ok(()) } else { Err(Failure::new(Code::NotReady, format!("a job of {} is void", self.id))) }
+    }
+
     /// Looks at the machine, on a thread that may wait for its lock.
     pub(super) async fn look<T: Send + 'static>(&self, look: impl FnOnce(&Shard) -> T + Send + 'static) -> T {
         let group = self.group.clone();

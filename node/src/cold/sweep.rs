@@ -96,7 +96,7 @@ pub(super) async fn try_sweep(shard: &LedShard, garbage: &Garbage) -> Result<BTr
     let waiting = garbage.retired().iter().filter(|retired| plan.waiting.contains(&retired.id));
     let swept = waiting.map(|retired| retired.generation.saturating_sub(1)).fold(generation, u64::min);
     if plan.changes_files() {
-        shard.claim_store(Vec::new()).await?;
+        shard.claim_store(&[]).await?;
         carry_out(&shard.store, shard.id, plan).await?;
     }
     let has_garbage = shard.look(|machine| machine.engine().tier_status().has_garbage).await;

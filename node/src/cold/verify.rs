@@ -23,7 +23,7 @@ pub(super) async fn verify(shard: &LedShard, forgets: bool) -> Result<v1::ColdTa
     let unlisted = sweep::unlisted(shard, &shard.look(|machine| machine.engine().garbage()).await).await?;
     if forgets && !bad.is_empty() {
         // The objects may be in the store that the other voters see.
-        shard.claim_store(Vec::new()).await?;
+        shard.claim_store(&[]).await?;
         // The command may not hear of it, if the lead changes.
         tracing::warn!(shard = %shard.id, ?bad, "an operator gives up objects of the cold tier");
         shard.propose(&ColdCommand::Forget(bad.iter().map(|(object, _)| object.id).collect())).await?;
