@@ -111,6 +111,38 @@ def test_the_mean_of_decimals_keeps_their_fraction(db):
         assert db.connection.execute(f"SELECT avg({value})").fetchone() == (0.5,), value
 
 
+TYPE_SPELLINGS = """
+    bool, boolean, smallint, int2, int, integer, int4, bigint, int8, real, float4, float, float(24), float(25), float8,
+    double precision, numeric, numeric(5), decimal, decimal(5), dec, text, varchar, varchar(5), character varying,
+    character varying(5), char varying, char, char(5), character, character(5), bpchar, name, bytea, json, jsonb, uuid,
+    oid, date, time, time without time zone, timestamp, timestamp(3), timestamptz,
+    timestamp without time zone, timestamp(3) without time zone, timestamp with time zone, timestamp(3) with time zone,
+    interval, pg_catalog.int4, pg_catalog.text, "int4"
+"""
+
+
+def test_a_cast_names_its_column_after_the_type(db, theirs):
+    """Compares only names, since some of these types are sent as text."""
+    types = [name.strip() for name in TYPE_SPELLINGS.split(",")]
+    queries = [f"SELECT NULL::{name}{array}" for name in types for array in ["", "[]"]]
+    found, expected = (
+        {text: connection.execute(text).description[0].name for text in queries}
+        for connection in (db.connection, theirs)
+    )
+    assert found == expected
+
+
+@pytest.mark.parametrize("name", ["varchar", "character varying", "char varying", "character", "char"])
+def test_a_cast_cuts_text_to_its_length(db, theirs, name):
+    text = f"SELECT 'abcdef'::{name}(3), 'abcdef'::{name}, 1234::{name}(3), '{{abcdef}}'::{name}(3)[]"
+    assert db.connection.execute(text).fetchall() == theirs.execute(text).fetchall()
+
+
+def test_a_cast_of_an_array_rounds_its_items(db, theirs):
+    text = "SELECT '{1.25,NULL}'::numeric(2, 1)[], ARRAY['2026-01-01 00:00:00.6']::timestamp(0)[]"
+    assert db.connection.execute(text).fetchall() == theirs.execute(text).fetchall()
+
+
 def name_two_mistakes(found, expected):
     """Of two errors that both apply, PostgreSQL may report the other one."""
     pairs = [(("E", own), ("E", other)) for own in (b"25P02", b"42P05") for other in (b"42601", b"42P01")]

@@ -225,10 +225,7 @@ fn rewritten(expression: &mut Expr, planner: &Planner) -> Result<Option<Expr>> {
         Expr::Function(call) => calls::rewrite(call, catalog)?,
         Expr::Cast { expr, data_type, .. } => casts::rewrite(expr, data_type, catalog)?,
         Expr::TypedString(typed) => {
-            let (expr, data_type) = (Box::new(Expr::Value(typed.value.clone())), typed.data_type.clone());
-            let mut cast =
-                Expr::Cast { kind: datafusion::sql::sqlparser::ast::CastKind::Cast, expr, data_type, format: None };
-            Some(rewritten(&mut cast, planner)?.unwrap_or(cast))
+            Some(casts::cast(Expr::Value(typed.value.clone()), typed.data_type.clone(), catalog)?)
         }
         Expr::Identifier(name) if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("current_schema") => {
             calls::constant("current_schema", &[], catalog)?

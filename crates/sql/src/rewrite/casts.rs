@@ -28,6 +28,17 @@ pub(crate) fn tell_casts_apart(statement: &mut Statement) -> Result<()> {
     })
 }
 
+/// Returns a cast that needs no further rewrite.
+pub(super) fn cast(mut value: Expr, mut data_type: DataType, catalog: &Catalog) -> Result<Expr> {
+    let replacement = rewrite(&mut value, &mut data_type, catalog)?;
+    Ok(replacement.unwrap_or_else(|| Expr::Cast {
+        kind: CastKind::Cast,
+        expr: Box::new(value),
+        data_type,
+        format: None,
+    }))
+}
+
 /// Returns what replaces a cast, if anything does. May also change its type in place.
 pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Catalog) -> Result<Option<Expr>> {
     let around = |sql: String| template(&sql, std::slice::from_ref(value)).map(Some);
@@ -35,15 +46,11 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         DataType::Regclass => "regclass".to_owned(),
         DataType::Custom(name, _) => last_name(name),
         DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => {
+            let written = (**item).clone();
             rewrite(&mut Expr::value(Value::Null), item, catalog)?;
             let Some(items) = listed_items(value).filter(|items| !items.is_empty()) else { return Ok(None) };
-            let cast = |one| Expr::Cast {
-                kind: CastKind::Cast,
-                expr: Box::new(one),
-                data_type: (**item).clone(),
-                format: None,
-            };
-            return Ok(Some(Expr::Array(ast::Array { elem: items.into_iter().map(cast).collect(), named: true })));
+            let elem = items.into_iter().map(|one| cast(one, written.clone(), catalog)).collect::<Result<_>>()?;
+            return Ok(Some(Expr::Array(ast::Array { elem, named: true })));
         }
         DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) if catalog.is_postgres => {
             return match *digits {
@@ -56,9 +63,14 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         }
         DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
         | DataType::CharacterVarying(Some(CharacterLength::IntegerLength { length, .. }))
+        | DataType::CharVarying(Some(CharacterLength::IntegerLength { length, .. }))
+        | DataType::Char(Some(CharacterLength::IntegerLength { length, .. }))
             if catalog.is_postgres =>
         {
             return around(format!("left(CAST($1 AS text), {length})"));
+        }
+        DataType::Char(None) if catalog.is_postgres => {
+            return around("left(CAST($1 AS text), 1)".to_owned());
         }
         DataType::Float(ExactNumberInfo::None | ExactNumberInfo::Precision(25..)) => "float8".to_owned(),
         DataType::Interval { fields, precision } if fields.is_some() || precision.is_some() => {
@@ -67,7 +79,11 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         DataType::Time(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
             return Err(unsupported("time with time zone is not supported: use timestamptz"));
         }
-        DataType::Character(_) => "text".to_owned(),
+        // DataFusion knows only the short spelling.
+        DataType::Character(length) => {
+            *data_type = DataType::Char(*length);
+            return rewrite(value, data_type, catalog);
+        }
         // Only nanoseconds can be compared with the column `time` in the shards.
         DataType::Timestamp(precision @ Some(6), _) => {
             *precision = None;

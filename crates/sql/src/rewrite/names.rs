@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, Select, SelectItem, SetExpr, Statement};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, DataType, ExactNumberInfo, Expr, Ident, Select, SelectItem, SetExpr, Statement, TimezoneInfo,
+};
 
 use super::{folded, last_name};
 use crate::output::COLUMN_MARK;
@@ -125,17 +127,22 @@ fn has_own_name(expression: &Expr) -> bool {
 /// Returns the name of a type in `pg_type`.
 fn type_name(data_type: &DataType) -> String {
     let written = data_type.to_string().to_lowercase();
-    let name = match written.split(['(', '[']).next().unwrap_or_default() {
-        _ if written.ends_with(" with time zone") => "timestamptz",
-        "timestamp without time zone" => "timestamp",
-        "smallint" => "int2",
-        "int" | "integer" => "int4",
-        "bigint" => "int8",
-        "real" => "float4",
-        "float" | "double precision" => "float8",
-        "decimal" => "numeric",
-        "boolean" => "bool",
-        other => other,
+    let name = match data_type {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(item, _) | ArrayElemTypeDef::Qualified(item, _)) => {
+            return type_name(item);
+        }
+        DataType::Custom(name, _) => return last_name(name),
+        DataType::SmallInt(_) => "int2",
+        DataType::Int(_) | DataType::Integer(_) => "int4",
+        DataType::BigInt(_) => "int8",
+        DataType::Real | DataType::Float(ExactNumberInfo::Precision(..25)) => "float4",
+        DataType::Float(_) | DataType::DoublePrecision => "float8",
+        DataType::Decimal(_) | DataType::Dec(_) => "numeric",
+        DataType::Boolean => "bool",
+        DataType::Char(_) | DataType::Character(_) => "bpchar",
+        DataType::CharVarying(_) | DataType::CharacterVarying(_) => "varchar",
+        DataType::Timestamp(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => "timestamptz",
+        _ => written.split([' ', '(']).next().unwrap_or_default(),
     };
     name.to_owned()
 }
