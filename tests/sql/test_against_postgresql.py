@@ -132,15 +132,36 @@ def test_a_cast_names_its_column_after_the_type(db, theirs):
     assert found == expected
 
 
-@pytest.mark.parametrize("name", ["varchar", "character varying", "char varying", "character", "char"])
-def test_a_cast_cuts_text_to_its_length(db, theirs, name):
-    text = f"SELECT 'abcdef'::{name}(3), 'abcdef'::{name}, 1234::{name}(3), '{{abcdef}}'::{name}(3)[]"
-    assert db.connection.execute(text).fetchall() == theirs.execute(text).fetchall()
+TEXT_TYPES = ["varchar", "character varying", "char varying", "character", "char", "bpchar", "pg_catalog.varchar"]
+# No text is shorter than its type, since Meridian does not pad it.
+LIMITED_TYPES = [
+    *((name + size, "abcäöü") for name in TEXT_TYPES for size in ["", "(4)"]),
+    ('"char"', "abc"),
+    *((name, "-12.55") for name in ["numeric(3, 1)", "decimal(2)", "dec(6, 4)", "numeric(2, -1)"]),
+    *((name, "2026-01-01 23:59:59.9946") for name in ["timestamp(0)", "timestamptz(2)", "timestamp(3) with time zone"]),
+]
 
 
-def test_a_cast_of_an_array_rounds_its_items(db, theirs):
-    text = "SELECT '{1.25,NULL}'::numeric(2, 1)[], ARRAY['2026-01-01 00:00:00.6']::timestamp(0)[]"
-    assert db.connection.execute(text).fetchall() == theirs.execute(text).fetchall()
+@pytest.mark.parametrize(("name", "value"), LIMITED_TYPES)
+def test_a_cast_applies_the_length_or_precision_of_its_type(db, theirs, name, value):
+    rows = f"(VALUES (1, '{value}'), (2, NULL)) AS given (n, v)"
+    queries = [
+        (f"SELECT '{value}'::{name}, NULL::{name}, '{{\"{value}\",NULL}}'::{name}[], '{{}}'::{name}[]", None),
+        (f"SELECT v::{name}, ARRAY[v]::{name}[], string_to_array(v, ',')::{name}[] FROM {rows} ORDER BY n", None),
+        (f"SELECT array_agg(v ORDER BY n)::{name}[] FROM {rows}", None),
+        (f"SELECT v::{name} = ANY(string_to_array(v, ',')::{name}[]) FROM {rows} WHERE n = 1", None),
+        (f"SELECT %s::text::{name}, %s::text[]::{name}[]", [value, [value]]),
+    ]
+    for text, parameters in queries:
+        found, expected = (connection.execute(text, parameters).fetchall() for connection in (db.connection, theirs))
+        assert found == expected, text
+
+
+@pytest.mark.parametrize("cast", ["'100'::numeric(2)", "string_to_array('1,100', ',')::numeric(2)[]"])
+def test_a_cast_refuses_a_number_beyond_its_precision(db, theirs, cast):
+    for connection in (db.connection, theirs):
+        with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+            connection.execute(f"SELECT {cast}")
 
 
 def name_two_mistakes(found, expected):

@@ -30,15 +30,24 @@ use datafusion::logical_expr::{
 
 use crate::error::invalid;
 use crate::postgres_types::PostgresType;
-use crate::resolve::{NEGATIVE, TYPED};
+use crate::resolve::{NEGATIVE, TYPED, WITH_MODIFIERS};
 use crate::routines::{self, Overload};
 
 pub(crate) const SKIP_NAN: &str = "skip_nan";
 /// Takes the list of a subquery's rows, and fails if it has several.
 pub(crate) const ONLY_ROW: &str = "_only_row";
 /// The functions without a signature that the resolver replaces.
-const RESOLVED: [&str; 8] =
-    [TYPED, NEGATIVE, "pg_typeof", "_mode", "_percentile_cont", "_percentile_disc", "_counter_agg", "_time_weight"];
+const RESOLVED: [&str; 9] = [
+    TYPED,
+    NEGATIVE,
+    WITH_MODIFIERS,
+    "pg_typeof",
+    "_mode",
+    "_percentile_cont",
+    "_percentile_disc",
+    "_counter_agg",
+    "_time_weight",
+];
 
 /// The functions by their names and aliases. Names that begin with `_` are not for users.
 #[derive(Debug)]

@@ -29,6 +29,8 @@ use crate::value_type::{JSON, NUMERIC, ValueType};
 pub(crate) const TYPED: &str = "_typed";
 /// Stands for the sign `-`.
 pub(crate) const NEGATIVE: &str = "_negative";
+/// Follows a cast to a type with a length or precision. Takes the value, that size, and the scale.
+pub(crate) const WITH_MODIFIERS: &str = "_with_modifiers";
 
 /// The hooks for one request.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_with_udf};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF, lit, when};
 
-use super::Scope;
 use super::casts::constant_of;
+use super::{Scope, WITH_MODIFIERS};
 use crate::calendar::Calendar;
 use crate::error::invalid;
 use crate::routines::Overload;
@@ -29,6 +29,7 @@ impl Scope<'_> {
         let (types, is_postgres) = (self.types_of(&args)?, self.resolver.is_postgres);
         match (name, &types[..]) {
             ("pg_typeof", [_]) => return Ok(lit(self.type_names(&args).remove(0))),
+            (WITH_MODIFIERS, [_, _, _]) => return self.with_modifiers(args),
             ("greatest" | "least", _) if ValueType::common(&types) == Some(Interval) => {
                 return self.extreme_interval(args, name == "greatest");
             }

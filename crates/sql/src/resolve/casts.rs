@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
 
-use super::Scope;
+use super::{Scope, WITH_MODIFIERS};
 use crate::calendar::Calendar;
 use crate::error::invalid;
 use crate::numeric::Numeric;
@@ -109,6 +109,16 @@ impl Scope<'_> {
             || (from, own) == (ValueType::Instant, ValueType::Timestamp)
             || matches!(value, Expr::Placeholder(_));
         if self.resolver.is_postgres || is_ours { self.cast(value, to) } else { Ok(cast(value, to.clone())) }
+    }
+
+    /// Resolves a call of [`WITH_MODIFIERS`].
+    pub(super) fn with_modifiers(self, mut args: Vec<Expr>) -> Result<Expr> {
+        let data_type = args[0].get_type(self.schema)?;
+        for modifier in &mut args[1..] {
+            *modifier = self.coerce(std::mem::take(modifier), ValueType::Int4)?;
+        }
+        let calendar = self.calendar_of(&data_type)?;
+        Ok(KernelCall::new(WITH_MODIFIERS, casts::with_modifiers, data_type, calendar).with(args))
     }
 
     /// Casts a value that is stored in a column. Unlike DataFusion, it takes no number for a time.

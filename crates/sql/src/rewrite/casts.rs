@@ -10,6 +10,7 @@ use super::{last_name, listed_items, template, text, text_of};
 use crate::catalog::Catalog;
 use crate::error::{invalid, unsupported};
 use crate::postgres_types::{ELEMENT_TYPES, PostgresType};
+use crate::resolve::WITH_MODIFIERS;
 use crate::system_tables::SYSTEM_TABLE_ID;
 use crate::table::place_of;
 use crate::walk::{WalkStep, try_walk};
@@ -41,7 +42,10 @@ pub(super) fn cast(mut value: Expr, mut data_type: DataType, catalog: &Catalog) 
 
 /// Returns what replaces a cast, if anything does. May also change its type in place.
 pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Catalog) -> Result<Option<Expr>> {
-    let around = |sql: String| template(&sql, std::slice::from_ref(value)).map(Some);
+    if let Some((plain, size, scale)) = split_modifiers(data_type).filter(|_| catalog.is_postgres) {
+        let value = cast(value.clone(), plain, catalog)?;
+        return template(&format!("{WITH_MODIFIERS}($1, {size}, {scale})"), &[value]).map(Some);
+    }
     let name = match data_type {
         DataType::Regclass => "regclass".to_owned(),
         DataType::Custom(name, _) => last_name(name),
@@ -52,26 +56,6 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
             let elem = items.into_iter().map(|one| cast(one, written.clone(), catalog)).collect::<Result<_>>()?;
             return Ok(Some(Expr::Array(ast::Array { elem, named: true })));
         }
-        DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) if catalog.is_postgres => {
-            return match *digits {
-                ExactNumberInfo::None => Ok(None),
-                ExactNumberInfo::Precision(all) => around(format!("_with_precision(CAST($1 AS numeric), {all}, 0)")),
-                ExactNumberInfo::PrecisionAndScale(all, scale) => {
-                    around(format!("_with_precision(CAST($1 AS numeric), {all}, {scale})"))
-                }
-            };
-        }
-        DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::CharacterVarying(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::CharVarying(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::Char(Some(CharacterLength::IntegerLength { length, .. }))
-            if catalog.is_postgres =>
-        {
-            return around(format!("left(CAST($1 AS text), {length})"));
-        }
-        DataType::Char(None) if catalog.is_postgres => {
-            return around("left(CAST($1 AS text), 1)".to_owned());
-        }
         DataType::Float(ExactNumberInfo::None | ExactNumberInfo::Precision(25..)) => "float8".to_owned(),
         DataType::Interval { fields, precision } if fields.is_some() || precision.is_some() => {
             return Err(unsupported(format!("a cast to {data_type} is not supported: use date_trunc")));
@@ -79,18 +63,11 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         DataType::Time(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
             return Err(unsupported("time with time zone is not supported: use timestamptz"));
         }
-        // DataFusion knows only the short spelling.
-        DataType::Character(length) => {
-            *data_type = DataType::Char(*length);
-            return rewrite(value, data_type, catalog);
-        }
+        DataType::Character(_) => "text".to_owned(),
         // Only nanoseconds can be compared with the column `time` in the shards.
         DataType::Timestamp(precision @ Some(6), _) => {
             *precision = None;
             return Ok(None);
-        }
-        DataType::Timestamp(Some(digits), zone) if catalog.is_postgres => {
-            return around(format!("_rounded_time(CAST($1 AS {}), {digits})", DataType::Timestamp(None, *zone)));
         }
         _ => return Ok(None),
     };
@@ -117,6 +94,35 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         _ => return Ok(None),
     };
     Ok(None)
+}
+
+/// Splits a type such as `numeric(5, 2)[]` into the type without modifiers, its length or precision, and its scale.
+fn split_modifiers(data_type: &DataType) -> Option<(DataType, u64, i64)> {
+    Some(match data_type {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(item, length)) => {
+            let (item, size, scale) = split_modifiers(item)?;
+            (DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(item), *length)), size, scale)
+        }
+        DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) => match *digits {
+            ExactNumberInfo::None => return None,
+            ExactNumberInfo::Precision(all) => (DataType::Numeric(ExactNumberInfo::None), all, 0),
+            ExactNumberInfo::PrecisionAndScale(all, scale) => (DataType::Numeric(ExactNumberInfo::None), all, scale),
+        },
+        DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
+        | DataType::CharacterVarying(Some(CharacterLength::IntegerLength { length, .. }))
+        | DataType::CharVarying(Some(CharacterLength::IntegerLength { length, .. }))
+        | DataType::Character(Some(CharacterLength::IntegerLength { length, .. }))
+        | DataType::Char(Some(CharacterLength::IntegerLength { length, .. })) => (DataType::Text, *length, 0),
+        DataType::Character(None) | DataType::Char(None) => (DataType::Text, 1, 0),
+        DataType::Custom(name, modifiers) => match (&*last_name(name), &modifiers[..]) {
+            ("char", []) => (DataType::Text, 1, 0),
+            ("varchar" | "bpchar", [length]) => (DataType::Text, length.parse().ok()?, 0),
+            _ => return None,
+        },
+        // `rewrite` keeps the nanoseconds of `timestamp(6)`.
+        DataType::Timestamp(Some(digits), zone) if *digits != 6 => (DataType::Timestamp(None, *zone), *digits, 0),
+        _ => return None,
+    })
 }
 
 /// A column of the type `regproc` has the name of a function, so it is compared with that of `pg_proc`, or with `-`.

@@ -62,7 +62,6 @@ pub(super) const ROUTINES: &[Routine] = &[
     ("width_bucket", "numeric, numeric, numeric, integer -> integer", Some(numeric_bucket)),
     ("to_char", "numeric, text -> text", Some(numeric_to_char)),
     ("to_char", "float8, text -> text", Some(float_to_char)),
-    ("_with_precision", "numeric, integer, integer -> numeric", Some(with_precision)),
     ("_mean", "float8, bigint -> numeric", Some(mean)),
     ("->", JSON_PART[0], Some(|both| Ok(json_part(both).map_or(Datum::Null, |part| Datum::Text(part.into()))))),
     ("->>", JSON_PART[1], Some(json_text)),
@@ -101,16 +100,6 @@ fn float_to_char(both: &Arguments<'_>) -> Result<Datum> {
     // The exact value of the float decides how a half is rounded.
     let exact = both.float(0).try_into().map_or(Ok(Numeric::Special(both.float(0))), Numeric::new)?;
     write_number(&exact, both.text(1), RoundingMode::HalfEven).map(Datum::Text)
-}
-
-/// The cast to `numeric(precision, scale)`.
-fn with_precision(all: &Arguments<'_>) -> Result<Datum> {
-    let (precision, scale) = (all.int(1), all.int(2));
-    let rounded = all.numeric(0).rounded(scale, RoundingMode::HalfUp)?;
-    match rounded.rounded(scale - precision, RoundingMode::Down)?.to_float() {
-        rest if rest == 0.0 || rest.is_nan() => Ok(Datum::Numeric(rounded)),
-        _ => Err(invalid("22003", format!("{rounded} is out of range for type numeric({precision}, {scale})"))),
-    }
 }
 
 /// Returns the exact mean of integers from that of the shards and their count. A sum that is too large to be recovered

@@ -101,7 +101,6 @@ pub(super) const FUNCTIONS: &[Routine] = &[
         "timestamptz, timestamptz, interval -> timestamptz[] | timestamp, timestamp, interval -> timestamp[]",
         Some(times),
     ),
-    ("_rounded_time", "timestamptz, integer -> timestamptz | timestamp, integer -> timestamp", Some(round_time)),
     ("_interval_part", "interval, integer -> numeric", Some(interval_part)),
     ("_interval_of", "numeric, numeric, numeric -> interval", Some(interval_of_parts)),
 ];
@@ -256,12 +255,6 @@ fn justify_interval(one: &Arguments<'_>) -> Result<Datum> {
 
 fn is_finite(one: &Arguments<'_>) -> Result<Datum> {
     Ok(Datum::Bool(one.finite(0).is_ok()))
-}
-
-/// The cast to `timestamp(digits)`.
-fn round_time(both: &Arguments<'_>) -> Result<Datum> {
-    let (time, unit) = (both.time(0)?, 10_i128.pow(9 - both.int(1).clamp(0, 9) as u32));
-    Ok(Datum::Int(if is_infinite(time) { time.into() } else { (i128::from(time) + unit / 2).div_euclid(unit) * unit }))
 }
 
 fn interval_part(both: &Arguments<'_>) -> Result<Datum> {
