@@ -13,6 +13,7 @@ use meridian_sql_wire::{
 use meridian_types::Code;
 
 use crate::error::{external, hint, invalid};
+use crate::identity::Identities;
 use crate::link::{RouterLink, unexpected};
 use crate::table::StoredTable;
 use crate::{system_tables, view};
@@ -53,10 +54,10 @@ impl Catalog {
         Self { link, session, is_postgres, settings, has_row_field, schemas, tables }
     }
 
-    pub(crate) fn provider(&self, name: &TableReference) -> Result<Arc<dyn TableProvider>> {
+    pub(crate) fn provider(&self, name: &TableReference, identities: &Identities) -> Result<Arc<dyn TableProvider>> {
         match system_tables::find(self, name)? {
             Some(system) => Ok(system),
-            None => view::of(self.table(name)?),
+            None => view::of(self.table(name)?, identities),
         }
     }
 

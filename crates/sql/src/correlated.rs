@@ -17,6 +17,7 @@ use datafusion::optimizer::push_down_filter::PushDownFilter;
 use meridian_types::Map;
 
 use crate::error::{invalid, over_limit, unsupported};
+use crate::identity::Origin;
 use crate::planner::{Planner, numbered_columns, scan_as, with_schema};
 
 /// Limit on the runs of one subquery. Each is planned anew.
@@ -248,12 +249,15 @@ fn table_with(
     rows: &RecordBatch,
     further: ArrayRef,
 ) -> Result<(LogicalPlan, Column)> {
-    let name = format!("subquery {}", planner.next_number());
+    let identities = &planner.resolver.identities;
+    let number = identities.next_number();
+    let name = format!("subquery {number}");
     let added = DFSchema::try_from(Schema::new(vec![Field::new(&name, further.data_type().clone(), true)]))?;
     let schema = schema.join(&added)?;
     let columns = rows.columns().iter().cloned().chain([further]).enumerate();
     let batch = RecordBatch::try_from_iter(columns.map(|(place, column)| (place.to_string(), column)))?;
     let batch = with_schema(&batch, &numbered_columns(&schema))?;
     let table = MemTable::try_new(batch.schema(), vec![vec![batch]])?;
-    Ok((scan_as(&name, Arc::new(table), &schema)?, Column::new_unqualified(name)))
+    let scan = scan_as(&identities.scan_name(Origin::Computed(number)), Arc::new(table), &schema)?;
+    Ok((scan, Column::new_unqualified(name)))
 }

@@ -13,9 +13,7 @@ use crate::gapfill::GapFill;
 use crate::inner_order::SortedRows;
 use crate::output::{Answer, COLUMN_MARK};
 use crate::planner::Planner;
-use crate::pushdown::aggregate::ShardAggregate;
-use crate::pushdown::provider_of;
-use crate::table::ShardTable;
+use crate::pushdown::{provider_of, shard_scan_of};
 
 /// With `runs`, the query is run, and the rows of each scan are counted.
 pub(crate) async fn run(planner: &Planner, query: Statement, runs: bool, answer: Answer<'_>) -> Result<u64> {
@@ -38,6 +36,11 @@ pub(crate) async fn run(planner: &Planner, query: Statement, runs: bool, answer:
 
 fn describe(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) -> Result<()> {
     let indent = "  ".repeat(depth);
+    if let LogicalPlan::SubqueryAlias(alias) = plan
+        && matches!(*alias.input, LogicalPlan::TableScan(_))
+    {
+        return describe(&alias.input, depth, lines);
+    }
     if let LogicalPlan::TableScan(scan) = plan {
         if let Some(filled) = provider_of::<GapFill>(scan) {
             lines.push(format!("{indent}GapFill"));
@@ -46,10 +49,7 @@ fn describe(plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) -> Result
         if let Some(sorted) = provider_of::<SortedRows>(scan) {
             return describe(&sorted.input, depth, lines);
         }
-        let raw = provider_of::<ShardTable>(scan).map(|table| table.raw_scan(scan.projection.as_deref(), scan.fetch));
-        if let Some(scan) =
-            raw.transpose()?.or_else(|| provider_of::<ShardAggregate>(scan).map(|found| found.scan.clone()))
-        {
+        if let Some(scan) = shard_scan_of(scan)? {
             let plan = scan
                 .plan
                 .map_or_else(|| "nothing, since the range of time is empty".to_owned(), |plan| plan.to_string());

@@ -10,7 +10,6 @@ use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
-use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, TableType};
@@ -21,11 +20,10 @@ use meridian_types::limits::QUERY_WINDOWS_MAX;
 use self::fill::{Fill, FilledRows, GapLayout};
 use crate::error::{invalid, over_limit, unsupported};
 use crate::functions::bucket::{bucket_bounds, bucket_windows};
+use crate::identity::Origin;
 use crate::planner::Planner;
 use crate::pushdown::filter::time_bounds;
 use crate::table::{ShardFilter, place_of};
-
-const TABLE_NAME: &str = "gapfill";
 
 /// The rows of an aggregate, and those of its gaps.
 #[derive(Debug)]
@@ -120,15 +118,13 @@ fn replace(
         starts: window_starts(&input, &planner.catalog.session.zone)?,
         fills: fills.iter().map(|(fill, _)| *fill).collect(),
     });
-    let table = provider_as_source(Arc::new(GapFill { input: planner.push_down(input, notes)?, layout }));
-    let column = |place: usize| Expr::Column(Column::new(Some(TABLE_NAME), format!("c{place}")));
+    let table = Arc::new(GapFill { input: planner.push_down(input, notes)?, layout });
+    let scan_name = planner.resolver.identities.scan_name(Origin::Filled(above[0].clone()));
     let names = aggregate.schema.iter().enumerate();
-    let outputs =
-        names.map(|(place, (qualifier, field))| column(place).alias_qualified(qualifier.cloned(), field.name()));
-    let filled = |fill: usize| column(aggregate.schema.fields().len() + fill);
-    let mut plan = LogicalPlanBuilder::scan(TABLE_NAME, table, None)?
-        .project(outputs.chain((0..fills.len()).map(filled)))?
-        .build()?;
+    let outputs = names
+        .map(|(place, (qualifier, field))| scan_name.column(place).alias_qualified(qualifier.cloned(), field.name()));
+    let filled = |fill: usize| scan_name.column(aggregate.schema.fields().len() + fill);
+    let mut plan = scan_name.scan(table)?.project(outputs.chain((0..fills.len()).map(filled)))?.build()?;
     for node in above.iter().rev() {
         let expressions = node.expressions().into_iter().map(|expression| {
             let name = NamePreserver::new(node).save(&expression);

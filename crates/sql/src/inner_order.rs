@@ -15,6 +15,7 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::{TryStreamExt, stream};
 
+use crate::identity::{Identities, Origin};
 use crate::planner::{numbered_columns, scan_as};
 
 /// The aggregates whose result depends on the order of their rows.
@@ -50,14 +51,14 @@ pub(crate) fn remove_needless_sorts(plan: LogicalPlan, is_seen: bool) -> Result<
 }
 
 /// Hides each sort of an optimized plan, except that of the answer and those with a limit, which stay anyway.
-pub(crate) fn protect_sorts(plan: LogicalPlan, is_top: bool) -> Result<LogicalPlan> {
+pub(crate) fn protect_sorts(plan: LogicalPlan, is_top: bool, identities: &Identities) -> Result<LogicalPlan> {
     let is_plain = matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Limit(_));
-    let plan = plan.map_subqueries(|subquery| protect_sorts(subquery, false).map(Transformed::yes))?.data;
-    match plan.map_children(|input| protect_sorts(input, is_top && is_plain).map(Transformed::yes))?.data {
+    let plan = plan.map_subqueries(|subquery| protect_sorts(subquery, false, identities).map(Transformed::yes))?.data;
+    match plan.map_children(|input| protect_sorts(input, is_top && is_plain, identities).map(Transformed::yes))?.data {
         LogicalPlan::Sort(sort) if !is_top && sort.fetch.is_none() => {
             let schema = Arc::clone(sort.input.schema());
             let rows = SortedRows { input: LogicalPlan::Sort(sort), schema: numbered_columns(&schema) };
-            scan_as("sorted", Arc::new(rows), &schema)
+            scan_as(&identities.scan_name(Origin::Sorted(rows.input.clone())), Arc::new(rows), &schema)
         }
         other => Ok(other),
     }

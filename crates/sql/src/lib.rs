@@ -8,6 +8,7 @@ mod arithmetic; // overflow, rounding and NaN
 mod correlated; // subqueries that run for each outer row
 mod equality; // equal numbers and intervals with different bytes
 mod gapfill; // rows for empty windows
+mod identity; // names that tell scans and subqueries apart
 mod inner_order; // ORDER BY in subqueries
 mod output; // answers in each format
 mod parameters; // values of placeholders

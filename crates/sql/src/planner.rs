@@ -1,7 +1,6 @@
 //! Turns syntax into a plan that runs. DataFusion sees only our tables and functions: no object store, no file format
 //! and no disk.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -11,7 +10,7 @@ use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
 use datafusion::catalog::TableProvider;
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::tree_node::TransformedResult;
-use datafusion::common::{Column, DFSchema, Result, TableReference};
+use datafusion::common::{DFSchema, Result, TableReference};
 use datafusion::config::ConfigOptions;
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -20,9 +19,7 @@ use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::{ContextProvider, ExprPlanner, RelationPlanner, TypePlanner};
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{
-    AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, LogicalPlanBuilder, ScalarUDF, TableSource, WindowUDF,
-};
+use datafusion::logical_expr::{AggregateUDF, Expr, HigherOrderUDF, LogicalPlan, ScalarUDF, TableSource, WindowUDF};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::optimizer::{Analyzer, Optimizer};
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -39,6 +36,7 @@ use crate::correlated::{self, is_correlated};
 use crate::equality::compare_by_value;
 use crate::error::{is_name_clash, names_no_input};
 use crate::functions::Functions;
+use crate::identity::ScanName;
 use crate::resolve::Resolver;
 use crate::{arithmetic, gapfill, inner_order, pushdown, rewrite, series};
 
@@ -60,8 +58,6 @@ pub(crate) struct Planner {
     relation_hooks: [Arc<dyn RelationPlanner>; 1],
     /// Has no rules for logical plans, so it runs them as they are.
     pub(crate) state: SessionState,
-    /// Tells the tables apart that it makes.
-    numbers: Cell<u32>,
 }
 
 impl Planner {
@@ -95,8 +91,8 @@ impl Planner {
         let calendar = Calendar::new(&catalog.session.zone, now, is_day_first)?;
         let resolver = Arc::new(Resolver::new(calendar, catalog.is_postgres, Arc::clone(&functions)));
         let expression_hooks = [Arc::clone(&resolver) as _].into_iter().chain(functions.planners.clone()).collect();
-        let (relation_hooks, numbers) = ([Arc::clone(&resolver) as _], Cell::new(0));
-        Ok(Self { catalog, functions, resolver, expression_hooks, relation_hooks, state, numbers })
+        let relation_hooks = [Arc::clone(&resolver) as _];
+        Ok(Self { catalog, functions, resolver, expression_hooks, relation_hooks, state })
     }
 
     /// Plans a statement that is known to be allowed.
@@ -116,8 +112,11 @@ impl Planner {
     fn plan_rewritten(&self, mut statement: Statement) -> Result<LogicalPlan> {
         let options = ParserOptions::new().with_map_string_types_to_utf8view(false);
         let planner = SqlToRel::new_with_options(self, options.with_parse_float_as_decimal(self.catalog.is_postgres));
-        let plan =
-            |mut statement| rewrite::mark(&mut statement, self).and_then(|()| planner.sql_statement_to_plan(statement));
+        let plan = |mut statement| {
+            rewrite::mark(&mut statement, self)?;
+            self.resolver.identities.forget();
+            planner.sql_statement_to_plan(statement)
+        };
         match plan(statement.clone()) {
             Err(error) if is_name_clash(&error) => {
                 rewrite::tell_casts_apart(&mut statement).and_then(|()| plan(statement))
@@ -144,6 +143,7 @@ impl Planner {
     /// Returns the plan that runs, and the reasons why parts of it stay in the worker.
     pub(crate) async fn optimize(&self, plan: LogicalPlan) -> Result<(LogicalPlan, Vec<String>)> {
         let mut notes = Vec::new();
+        self.resolver.identities.forget();
         let plan = gapfill::plan(self, plan, &mut notes)?;
         let original = is_correlated(&plan).then(|| plan.clone());
         let plan = match (self.simplify(plan), original) {
@@ -174,10 +174,6 @@ impl Planner {
         simplifier.simplify(simplifier.coerce(expression.unalias_nested().data, &DFSchema::empty())?)
     }
 
-    pub(crate) fn next_number(&self) -> u32 {
-        self.numbers.replace(self.numbers.get() + 1)
-    }
-
     /// Applies DataFusion's own rules.
     pub(crate) fn simplify(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         self.apply_rules(plan, |name| !SKIPPED_RULES.contains(&name))
@@ -185,11 +181,14 @@ impl Planner {
 
     /// Makes a simplified plan ready to run.
     pub(crate) fn push_down(&self, mut plan: LogicalPlan, notes: &mut Vec<String>) -> Result<LogicalPlan> {
-        match self.catalog.session.pushes_down {
-            true => plan = self.apply_rules(pushdown::apply(plan, notes)?, |name| LATE_RULES.contains(&name))?,
-            false => notes.push("everything, because pushdown is off".to_owned()),
+        let identities = &self.resolver.identities;
+        if self.catalog.session.pushes_down {
+            let pushed = identities.rename_shard_scans(pushdown::apply(plan, notes)?)?;
+            plan = self.apply_rules(pushed, |name| LATE_RULES.contains(&name))?;
+        } else {
+            notes.push("everything, because pushdown is off".to_owned());
         }
-        inner_order::protect_sorts(compare_by_value(plan, &self.resolver.calendar, true)?, true)
+        inner_order::protect_sorts(compare_by_value(plan, &self.resolver.calendar, true)?, true, identities)
     }
 
     fn apply_rules(&self, plan: LogicalPlan, is_wanted: fn(&str) -> bool) -> Result<LogicalPlan> {
@@ -220,17 +219,17 @@ pub(crate) fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<Rec
 }
 
 /// Scans a table with [`numbered_columns`], and gives them their names back.
-pub(crate) fn scan_as(name: &str, table: Arc<dyn TableProvider>, names: &DFSchema) -> Result<LogicalPlan> {
-    let columns = names.iter().enumerate().map(|(place, (qualifier, field))| {
-        Expr::Column(Column::new(Some(TableReference::bare(name)), format!("c{place}")))
-            .alias_qualified(qualifier.cloned(), field.name())
-    });
-    LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(table), None)?.project(columns)?.build()
+pub(crate) fn scan_as(name: &ScanName, table: Arc<dyn TableProvider>, names: &DFSchema) -> Result<LogicalPlan> {
+    let columns = names
+        .iter()
+        .enumerate()
+        .map(|(place, (qualifier, field))| name.column(place).alias_qualified(qualifier.cloned(), field.name()));
+    name.scan(table)?.project(columns)?.build()
 }
 
 impl ContextProvider for Planner {
     fn get_table_source(&self, name: TableReference) -> Result<Arc<dyn TableSource>> {
-        self.catalog.provider(&name).map(provider_as_source)
+        self.catalog.provider(&name, &self.resolver.identities).map(provider_as_source)
     }
 
     fn get_table_function_source(&self, name: &str, arguments: Vec<Expr>) -> Result<Arc<dyn TableSource>> {

@@ -1,7 +1,7 @@
 //! Moves the parts of a plan into its scans that the shards can run: conditions, aggregates, limits, and the first rows
 //! of groups. An answer is the same with and without this.
 
-pub(crate) mod aggregate; // groups, windows and aggregates
+mod aggregate; // groups, windows and aggregates
 pub(crate) mod filter; // conditions
 mod order; // limits, partitions, and the newest rows of groups
 mod window; // the expressions that mean windows of time
@@ -14,9 +14,11 @@ use datafusion::common::{Column, DFSchema, Result};
 use datafusion::datasource::{DefaultTableSource, provider_as_source};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
 
+use self::aggregate::ShardAggregate;
+use crate::scan::ShardScan;
 use crate::table::ShardTable;
 
-/// Adds to `notes` why a part stays in the worker.
+/// Adds to `notes` why a part stays in the worker. The scans keep their names, which the caller must replace.
 pub(crate) fn apply(plan: LogicalPlan, notes: &mut Vec<String>) -> Result<LogicalPlan> {
     let pushed = plan.transform_up_with_subqueries(|plan| {
         let pushed = match &plan {
@@ -42,6 +44,12 @@ pub(crate) fn apply(plan: LogicalPlan, notes: &mut Vec<String>) -> Result<Logica
 pub(crate) fn provider_of<T: TableProvider>(scan: &TableScan) -> Option<&T> {
     let source: &dyn std::any::Any = &*scan.source;
     source.downcast_ref::<DefaultTableSource>()?.table_provider.downcast_ref()
+}
+
+/// Returns the request that a scan sends to the shards, or `None` if its rows come from elsewhere.
+pub(crate) fn shard_scan_of(scan: &TableScan) -> Result<Option<ShardScan>> {
+    let raw = provider_of::<ShardTable>(scan).map(|table| table.raw_scan(scan.projection.as_deref(), scan.fetch));
+    Ok(raw.transpose()?.or_else(|| provider_of::<ShardAggregate>(scan).map(|groups| groups.scan.clone())))
 }
 
 /// Follows projections and aliases down to a scan. Returns it, and the expressions in terms of its columns.

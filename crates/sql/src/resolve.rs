@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 
 use crate::calendar::Calendar;
 use crate::functions::Functions;
+use crate::identity::Identities;
 use crate::value_type::{JSON, NUMERIC, ValueType};
 
 /// Marks an expression for the resolver. With a second one, it takes the name of that.
@@ -40,6 +41,7 @@ pub(crate) struct Resolver {
     functions: Arc<Functions>,
     /// The type that each placeholder got first.
     pub(crate) parameters: Mutex<BTreeMap<String, DataType>>,
+    pub(crate) identities: Identities,
 }
 
 /// The resolver, for expressions over some columns.
@@ -51,7 +53,7 @@ pub(crate) struct Scope<'a> {
 
 impl Resolver {
     pub(crate) fn new(calendar: Calendar, is_postgres: bool, functions: Arc<Functions>) -> Self {
-        Self { calendar, is_postgres, functions, parameters: Mutex::default() }
+        Self { calendar, is_postgres, functions, parameters: Mutex::default(), identities: Identities::default() }
     }
 
     pub(crate) fn over<'a>(&'a self, schema: &'a DFSchema) -> Scope<'a> {
@@ -87,6 +89,10 @@ impl ExprPlanner for Resolver {
     fn plan_scalar(&self, call: RawScalarExpr, schema: &DFSchema) -> Result<PlannerResult<RawScalarExpr>> {
         let (RawScalarExpr { func, mut args }, scope) = (call, self.over(schema));
         let planned = match (func.name(), &mut args[..]) {
+            (
+                TYPED,
+                [marked @ (Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_))],
+            ) => self.identities.name_subquery(scope.resolve(std::mem::take(marked))?)?,
             (TYPED, [marked]) => self.replace(std::mem::take(marked), |marked| scope.resolve(marked))?,
             (TYPED, [value, named]) => with_name(std::mem::take(value), Some(named.schema_name().to_string())),
             (NEGATIVE, [value]) => {

@@ -34,7 +34,7 @@ pub(crate) struct ShardScan {
     pub(crate) has_one_row: bool,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum ScanColumn {
     /// The time of a row, or the start of its window.
     Time,

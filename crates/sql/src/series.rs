@@ -7,14 +7,27 @@ use datafusion::arrow::array::{AsArray, RecordBatch, new_empty_array};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::{MemTable, TableFunctionArgs, TableProvider};
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::datasource::ViewTable;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlanBuilder, cast, col, lit};
 
 use crate::error::invalid;
+use crate::identity::{Origin, ScanName};
 use crate::planner::Planner;
 use crate::value_type::ValueType;
 
-pub(crate) fn table(planner: &Planner, name: &str, mut arguments: Vec<Expr>) -> Result<Arc<dyn TableProvider>> {
+/// Returns a view, since DataFusion would name the scan of a table after its function alone.
+pub(crate) fn table(planner: &Planner, name: &str, arguments: Vec<Expr>) -> Result<Arc<dyn TableProvider>> {
+    let origin = Origin::Series { function: name.to_owned(), arguments: arguments.clone() };
+    let rows = rows_of(planner, name, arguments, &planner.resolver.identities.scan_name(origin))?;
+    Ok(Arc::new(ViewTable::new(rows.build()?, None)))
+}
+
+fn rows_of(
+    planner: &Planner,
+    name: &str,
+    mut arguments: Vec<Expr>,
+    scan_name: &ScanName,
+) -> Result<LogicalPlanBuilder> {
     let function = planner.functions.tables.iter().find(|function| function.name() == name);
     let function = function.ok_or_else(|| invalid("42883", format!("function {name} does not return a table")))?;
     let native = |arguments: &[Expr]| {
@@ -38,7 +51,7 @@ pub(crate) fn table(planner: &Planner, name: &str, mut arguments: Vec<Expr>) -> 
     let is_date = arguments.first().is_some_and(|first| matches!(scope.type_of(first), Ok(ValueType::Date)));
     let call =
         if is_date && !planner.catalog.is_postgres { None } else { scope.routine("generate_series", &arguments)? };
-    let Some(Expr::ScalarFunction(call)) = call else { return native(&arguments) };
+    let Some(Expr::ScalarFunction(call)) = call else { return scan_name.scan(native(&arguments)?) };
     let item = call.args[0].get_type(&schema)?;
     let step = planner.fold(call.args[2].clone())?;
     let is_fixed = match step.as_literal() {
@@ -50,9 +63,9 @@ pub(crate) fn table(planner: &Planner, name: &str, mut arguments: Vec<Expr>) -> 
         .iter()
         .any(|one| planner.fold(one.clone()).is_ok_and(|one| one.as_literal().is_some_and(ScalarValue::is_null)));
     if name == "range" || is_fixed && !has_null {
-        let rows = LogicalPlanBuilder::scan(name, provider_as_source(native(&call.args)?), None)?;
+        let rows = scan_name.scan(native(&call.args)?)?;
         let item = if planner.catalog.is_postgres { item } else { rows.schema().field(0).data_type().clone() };
-        return Ok(Arc::new(ViewTable::new(rows.project([cast(col("value"), item).alias("value")])?.build()?, None)));
+        return rows.project([cast(col("value"), item).alias("value")]);
     }
     let list = call.func.invoke_with_args(datafusion::logical_expr::ScalarFunctionArgs {
         args: call.args.iter().map(|one| constant(planner, one)).collect::<Result<_>>()?,
@@ -63,7 +76,7 @@ pub(crate) fn table(planner: &Planner, name: &str, mut arguments: Vec<Expr>) -> 
     })?;
     let values = list.to_array(1)?.as_list::<i32>().iter().flatten().next().unwrap_or_else(|| new_empty_array(&item));
     let batch = RecordBatch::try_from_iter([("value", values)])?;
-    Ok(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?))
+    scan_name.scan(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?))
 }
 
 fn constant(planner: &Planner, bound: &Expr) -> Result<datafusion::logical_expr::ColumnarValue> {

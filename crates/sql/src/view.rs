@@ -6,12 +6,13 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::{MemTable, TableProvider};
 use datafusion::common::{Column, Result, ScalarValue};
-use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::datasource::ViewTable;
 use datafusion::functions_aggregate::first_last::last_value_udaf;
 use datafusion::logical_expr::expr::NullTreatment;
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlanBuilder, lit};
 use meridian_sql_wire::{FromWorker, InsertedRow, ToWorker, WireValue, decode_rows_of_insert};
 
+use crate::identity::{Identities, Origin};
 use crate::link::unexpected;
 use crate::routines::kernel::{Datum, to_array};
 use crate::table::{ShardTable, StoredTable, TableColumn};
@@ -19,18 +20,19 @@ use crate::table::{ShardTable, StoredTable, TableColumn};
 /// The column that tells which of two rows with one time and the same tags is later. No field has such a name.
 const SEQUENCE: &str = "::sequence";
 
-pub(crate) fn of(table: StoredTable) -> Result<Arc<dyn TableProvider>> {
+pub(crate) fn of(table: StoredTable, identities: &Identities) -> Result<Arc<dyn TableProvider>> {
     let shards = ShardTable::new(table);
     let table = Arc::clone(&shards.stored);
     if table.declaration.is_none() && !table.entry.has_held_rows {
         return Ok(Arc::new(shards));
     }
-    let mut rows = LogicalPlanBuilder::scan("stored", provider_as_source(Arc::new(shards)), None)?;
+    let stored = Origin::Stored { database: table.database.clone(), table: table.entry.name.clone() };
+    let mut rows = identities.scan_name(stored).scan(Arc::new(shards))?;
     if table.entry.is_uncommitted {
         rows = rows.filter(lit(false))?;
     }
     if table.entry.has_held_rows {
-        rows = with_held_rows(rows, &table)?;
+        rows = with_held_rows(rows, &table, identities)?;
     }
     let columns = table.visible.iter().map(|(name, index)| column(table.schema.field(*index).name()).alias(name));
     Ok(Arc::new(ViewTable::new(rows.project(columns)?.build()?, None)))
@@ -41,7 +43,11 @@ fn column(name: &str) -> Expr {
 }
 
 /// A held row replaces the values of a stored one. Only stored rows between the held times need a look for that.
-fn with_held_rows(stored: LogicalPlanBuilder, table: &StoredTable) -> Result<LogicalPlanBuilder> {
+fn with_held_rows(
+    stored: LogicalPlanBuilder,
+    table: &StoredTable,
+    identities: &Identities,
+) -> Result<LogicalPlanBuilder> {
     let question = FromWorker::HeldRows { database: table.database.clone(), table: table.entry.name.clone() };
     let (ToWorker::HeldRows, body) = table.link.ask(&question, &[])? else { return Err(unexpected()) };
     let rows = decode_rows_of_insert(&body);
@@ -51,7 +57,8 @@ fn with_held_rows(stored: LogicalPlanBuilder, table: &StoredTable) -> Result<Log
     let all = Vec::from_iter(table.schema.fields().iter().map(|field| column(field.name())));
     let among = stored.clone().filter(column("time").between(first.clone(), last.clone()))?;
     let among = among.project(all.iter().cloned().chain([lit(0_i64).alias(SEQUENCE)]))?;
-    let held = LogicalPlanBuilder::scan("held", provider_as_source(Arc::new(held_table(table, &rows)?)), None)?;
+    let held = Origin::Held { database: table.database.clone(), table: table.entry.name.clone() };
+    let held = identities.scan_name(held).scan(Arc::new(held_table(table, &rows)?))?;
     let (keys, fields) = all.split_at(1 + table.entry.tags.len());
     let newest = fields.iter().map(|field| {
         let call = last_value_udaf().call(vec![field.clone()]).order_by(vec![column(SEQUENCE).sort(true, false)]);

@@ -165,7 +165,8 @@ impl PartitionEvaluator for FrameEvaluator {
 
 impl PartialEq for CalendarFrame {
     fn eq(&self, other: &Self) -> bool {
-        (&self.function, &self.frame) == (&other.function, &other.frame)
+        (&self.function, &self.frame, self.is_ascending, &self.calendar.zone_name)
+            == (&other.function, &other.frame, other.is_ascending, &other.calendar.zone_name)
     }
 }
 

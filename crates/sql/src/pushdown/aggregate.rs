@@ -93,6 +93,7 @@ pub(super) fn push(node: &AggregateNode, notes: &mut Vec<String>) -> Result<Opti
     let names = node.schema.iter().map(|(qualifier, field)| (qualifier.cloned(), field.name()));
     let outputs =
         outputs.into_iter().zip(names).map(|(output, (qualifier, name))| output.alias_qualified(qualifier, name));
+    #[expect(clippy::disallowed_methods, reason = "`rename_shard_scans` follows the pushdown")]
     LogicalPlanBuilder::scan(SCAN_NAME, provider, None)?.project(outputs)?.build().map(Some)
 }
 

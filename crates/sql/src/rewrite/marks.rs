@@ -3,11 +3,11 @@
 
 use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CastKind, Expr, LimitClause, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, Statement,
-    TableFactor, UnaryOperator, Value,
+    BinaryOperator, CastKind, Expr, FunctionArguments, LimitClause, Query, SelectItem, SetExpr, SetOperator,
+    SetQuantifier, Statement, TableFactor, UnaryOperator, Value,
 };
 
-use super::{call, folded, last_name, select_all_from, subquery_of, template, text};
+use super::{call, folded, last_name, select_all_from, subquery_of, template, text, unnamed};
 use crate::planner::Planner;
 use crate::resolve::relations::COMBINED;
 use crate::resolve::{NEGATIVE, TYPED};
@@ -51,6 +51,10 @@ pub(crate) fn mark(statement: &mut Statement, planner: &Planner) -> Result<()> {
                 Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
                     *expression = call(NEGATIVE, vec![std::mem::replace(expr, text(""))]);
                 }
+                Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => {
+                    unwrap_subquery(right);
+                    wrap(expression, TYPED);
+                }
                 _ if lacks_hook(expression, planner) => wrap(expression, TYPED),
                 _ => {}
             },
@@ -67,8 +71,9 @@ fn lacks_hook(expression: &Expr, planner: &Planner) -> bool {
             own.over.is_some() || name != "count" && planner.functions.aggregates.contains_key(&name)
         }
         Expr::Cast { kind, .. } => matches!(kind, CastKind::Cast | CastKind::DoubleColon),
-        Expr::Case { .. } | Expr::Between { .. } | Expr::InList { .. } | Expr::InSubquery { .. } => true,
-        Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) | Expr::AnyOp { .. } | Expr::AllOp { .. } => true,
+        Expr::Case { .. } | Expr::Between { .. } | Expr::InList { .. } => true,
+        Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => true,
+        Expr::IsDistinctFrom(..) | Expr::IsNotDistinctFrom(..) => true,
         Expr::Floor { .. } | Expr::Ceil { .. } | Expr::Extract { .. } | Expr::Substring { .. } => true,
         _ => false,
     }
@@ -76,6 +81,17 @@ fn lacks_hook(expression: &Expr, planner: &Planner) -> bool {
 
 fn wrap(expression: &mut Expr, function: &str) {
     *expression = call(function, vec![std::mem::replace(expression, text(""))]);
+}
+
+/// Takes the mark from the subquery of `ANY` or `ALL`, which stands for rows, and not for one value.
+fn unwrap_subquery(operand: &mut Expr) {
+    if let Expr::Function(mark) = operand
+        && last_name(&mark.name) == TYPED
+        && let FunctionArguments::List(list) = &mark.args
+        && let [subquery @ Expr::Subquery(_)] = &unnamed(&list.args)[..]
+    {
+        *operand = subquery.clone();
+    }
 }
 
 fn is_number(expression: &Expr) -> bool {
