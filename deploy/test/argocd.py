@@ -54,7 +54,7 @@ def stays_in_sync(release: Release, repository: str) -> None:
     values["backup"] = {"claim": "backups", "every": "5s"}
     values["connect"] = {"pipelines": {"copy": "[from.changes]"}}
     release.plane.call("POST", f"{ARGO}/applications", application)
-    await_sync(release.plane, "Progressing", "registry.example.org/meridian:0.5.0")
+    await_sync(release.plane, "Progressing", "registry.example.org/meridian:0.6.0")
     release.plane.call("DELETE", f"{ARGO}/applications/meridian")
     print("ok: the example is in sync, with an autoscaler, backups and pipelines", flush=True)
 

@@ -242,10 +242,8 @@ class Upgrade(UpgradeCase):
         self.start_router()
         self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 204))
         before = self.cluster_version()
-        with self.assertRaisesRegex(AssertionError, "needs cluster version 0.5"):
-            self.cluster.meridian("db", "alter", BUCKET, "--pair-labels", "replica")
         self.cluster.meridian("cluster", "upgrade", "--yes")
-        self.assertEqual((before, self.cluster_version()), ("0.4", "0.5"))
+        self.assertEqual((before, self.cluster_version()), ("0.5", "0.6"))
         self.cluster.meridian("db", "alter", BUCKET, "--retention", "3650d")
         time.sleep(2)
         took = self.end(writers)
@@ -305,7 +303,7 @@ class UpgradeWithStores(UpgradeCase):
         self.run_line("cluster upgrade --yes")
         self.run_line("cold sync")
         self.end(writers)
-        self.assertEqual((self.cluster_version(), self.count()), ("0.5", self.batches * LINES))
+        self.assertEqual((self.cluster_version(), self.count()), ("0.6", self.batches * LINES))
         self.assertGreater(json.loads(self.run_line("cold status --json").splitlines()[0])["cold_files"], 0)
 
         before_delete = self.restore_point()

@@ -23,10 +23,12 @@ impl ClusterVersion {
     pub const V0_4: Self = Self(4);
     /// Adds no format to those of 0.4.
     pub const V0_5: Self = Self(5);
+    /// Adds no format to those of 0.5. Replica labels become pair labels.
+    pub const V0_6: Self = Self(6);
     /// The newest version that this program can read.
-    pub const NEWEST: Self = Self::V0_5;
+    pub const NEWEST: Self = Self::V0_6;
     /// The version before, which the previous release wrote.
-    pub const PREVIOUS: Self = Self::V0_4;
+    pub const PREVIOUS: Self = Self::V0_5;
 
     /// Reads the number from a message or a file. Programs of the first version leave it out, which reads as 0.
     pub fn from_number(number: u32) -> Self {

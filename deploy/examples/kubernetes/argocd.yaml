@@ -13,7 +13,7 @@ spec:
     helm:
       valueFiles: [values-prod.yaml]
       valuesObject:
-        image: {repository: registry.example.org/meridian, tag: 0.5.0}
+        image: {repository: registry.example.org/meridian, tag: 0.6.0}
         tls:
           secrets: {node: meridian-node, router: meridian-router, admin: meridian-admin}
         auth: {adminTokenSecret: meridian-token}
