@@ -4,8 +4,10 @@ import re
 import tempfile
 from collections.abc import Iterator
 
+import psycopg
 import pytest
 
+from harness.postgres_server import PASSWORD, PostgresServer
 from sql.server import Database, SqlCluster
 
 
@@ -31,3 +33,19 @@ def db(cluster: SqlCluster, request: pytest.FixtureRequest) -> Iterator[Database
             "sensors,id=3 ok=f 1767236400000000000",
         )
         yield database
+
+
+@pytest.fixture(scope="module")
+def peer() -> Iterator[PostgresServer]:
+    server = PostgresServer()
+    server.execute("ALTER SYSTEM SET TimeZone = 'UTC'; ALTER SYSTEM SET jit = off; SELECT pg_reload_conf()")
+    yield server
+    server.stop()
+
+
+@pytest.fixture
+def theirs(peer: PostgresServer) -> Iterator[psycopg.Connection]:
+    """A connection to an empty PostgreSQL."""
+    with psycopg.connect(peer.url(), password=PASSWORD, autocommit=True) as connection:
+        yield connection
+        connection.execute("ROLLBACK; DROP SCHEMA public CASCADE; CREATE SCHEMA public")

@@ -23,13 +23,14 @@ class Query:
     zone: str
     is_ordered: bool
 
-    def dialect(self, is_ours: bool) -> str:
-        """Chooses one side of each `<<ours|theirs>>`."""
-        first, *others = self.text.split("<<")
-        for other in others:
-            choice, rest = other.split(">>")
-            first += choice.split("|")[0 if is_ours else 1] + rest
-        return first
+
+def in_dialect(text: str, is_ours: bool) -> str:
+    """Chooses one side of each `<<ours|theirs>>`."""
+    first, *others = text.split("<<")
+    for other in others:
+        choice, rest = other.split(">>")
+        first += choice.split("|")[0 if is_ours else 1] + rest
+    return first
 
 
 def rows(draw: random.Random, count: int) -> list[Row]:

@@ -1,11 +1,9 @@
 """Random queries have DuckDB's answers, with and without pushdown, and across resizes."""
 
 import json
-import math
 import random
 import tempfile
 from datetime import datetime
-from decimal import Decimal
 from pathlib import Path
 
 import duckdb
@@ -13,34 +11,11 @@ import pytest
 
 from harness.settings import SEED
 from sql import random_queries
+from sql.answers import is_same, normal
+from sql.random_queries import in_dialect
 from sql.server import Database, SqlCluster
 
 ROWS = random_queries.rows(random.Random(SEED), 600)
-
-
-def plain(value):
-    if isinstance(value, datetime):
-        return value.timestamp()
-    return float(value) if isinstance(value, Decimal | int) and not isinstance(value, bool) else value
-
-
-def sort_key(value):
-    """Rounds away what the order of a sum changes, but no digit of a time."""
-    return f"{value + 0.0:.12g}" if isinstance(value, float) and abs(value) < 1e6 else repr(value)
-
-
-def normal(rows, is_ordered):
-    rows = [[plain(value) for value in row] for row in rows]
-    return rows if is_ordered else sorted(rows, key=lambda row: list(map(sort_key, row)))
-
-
-def is_same(found, expected):
-    if isinstance(found, list):
-        return len(found) == len(expected) and all(map(is_same, found, expected))
-    if isinstance(found, float) and isinstance(expected, float):
-        # Times are as large as that, and must be exact.
-        return found == expected or (abs(found) < 1e6 and math.isclose(found, expected, rel_tol=1e-9, abs_tol=1e-7))
-    return found == expected
 
 
 def allow_future(database):
@@ -55,19 +30,20 @@ def compare(database, count, seed):
     for _ in range(count):
         query = queries.query()
         expected = normal(
-            oracle.execute(f"SET TimeZone = '{query.zone}'; {query.dialect(False)}").fetchall(), query.is_ordered
+            oracle.execute(f"SET TimeZone = '{query.zone}'; {in_dialect(query.text, False)}").fetchall(),
+            query.is_ordered,
         )
         with_rows += bool(expected)
         answers = []
         for pushdown in ["on", "off"]:
             database.connection.execute(f"SET TimeZone = '{query.zone}'; SET pushdown = {pushdown}")
             try:
-                answers.append(normal(database.rows(query.dialect(True)), query.is_ordered))
+                answers.append(normal(database.rows(in_dialect(query.text, True)), query.is_ordered))
             except Exception as error:
                 answers.append([[str(error)]])
         if not is_same(answers[0], expected) or answers[0] != answers[1]:
             wrong.append(
-                f"{query.zone}: {query.dialect(True)}\n"
+                f"{query.zone}: {in_dialect(query.text, True)}\n"
                 + "\n".join(f"  {len(one)} {str(one)[:250]}" for one in [*answers, expected])
             )
     assert not wrong, f"{len(wrong)} differ with seed {SEED}:\n" + "\n".join(wrong[:10])

@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from harness.postgres_server import PASSWORD, PostgresServer
+from harness.postgres_server import PASSWORD
 from harness.settings import SEED
 from sql import random_sessions, typed_queries
 from sql.random_sessions import RawSession
@@ -22,21 +22,6 @@ FLOATS, NUMERIC = {700, 701}, 1700
 # Their numeric results may have other zeros at the end, or only 15 digits.
 INEXACT = re.compile(r"stddev|var_|variance|sqrt|greatest|least|min\(|max\(|UNION", re.IGNORECASE)
 INTERNALS = re.compile(r"DataFusion|[Aa]rrow|Utf8|U?Int(8|16|32|64)\b|Float(32|64)|LargeBinary|Timestamp\(|\w \{ \w+:")
-
-
-@pytest.fixture(scope="module")
-def peer():
-    server = PostgresServer()
-    server.execute("ALTER SYSTEM SET TimeZone = 'UTC'; ALTER SYSTEM SET jit = off; SELECT pg_reload_conf()")
-    yield server
-    server.stop()
-
-
-@pytest.fixture
-def theirs(peer):
-    with psycopg.connect(peer.url(), password=PASSWORD, autocommit=True) as connection:
-        yield connection
-        connection.execute("ROLLBACK; DROP SCHEMA public CASCADE; CREATE SCHEMA public")
 
 
 def answer(connection, text):

@@ -17,6 +17,7 @@ mod pushdown; // the parts of a plan that shards run
 mod resolve; // PostgreSQL's types for each expression
 mod rewrite; // PostgreSQL's syntax, in terms that DataFusion has
 mod statement; // the kinds of statements that are allowed
+mod subquery_places; // subqueries in VALUES, aggregates and windows
 mod worker; // serves requests
 
 // Values.

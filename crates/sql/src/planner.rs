@@ -38,7 +38,7 @@ use crate::error::{is_name_clash, names_no_input};
 use crate::functions::Functions;
 use crate::identity::ScanName;
 use crate::resolve::Resolver;
-use crate::{arithmetic, gapfill, inner_order, pushdown, rewrite, series};
+use crate::{arithmetic, gapfill, inner_order, pushdown, rewrite, series, subquery_places};
 
 /// These rules put projections between an aggregate and its table, where they would hide what the shards can do.
 const SKIPPED_RULES: [&str; 3] =
@@ -144,6 +144,7 @@ impl Planner {
     pub(crate) async fn optimize(&self, plan: LogicalPlan) -> Result<(LogicalPlan, Vec<String>)> {
         let mut notes = Vec::new();
         self.resolver.identities.forget();
+        let plan = subquery_places::move_to_projections(plan, &self.resolver.identities)?;
         let plan = gapfill::plan(self, plan, &mut notes)?;
         let original = is_correlated(&plan).then(|| plan.clone());
         let plan = match (self.simplify(plan), original) {

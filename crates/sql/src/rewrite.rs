@@ -28,6 +28,7 @@ pub(crate) use self::casts::tell_casts_apart;
 pub(crate) use self::marks::mark;
 pub(crate) use self::names::name_columns;
 pub(crate) use self::order::order_by_inputs;
+pub(crate) use self::subqueries::shield_listed_subqueries;
 pub(crate) use self::using::join_on_columns;
 #[cfg(test)]
 pub(crate) use self::{aggregates::COLLECTING, calls::MACROS, calls::OF_SESSION};

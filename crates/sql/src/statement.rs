@@ -97,8 +97,8 @@ pub(crate) fn parse(text: &str) -> Result<Statement> {
     }
     // The parser counts two steps for each subquery.
     let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(2 * NESTING_MAX + 10);
-    let statements =
-        parser.try_with_sql(text.trim_start_matches('\u{feff}')).and_then(|mut all| all.parse_statements());
+    let text = rewrite::shield_listed_subqueries(text.trim_start_matches('\u{feff}'));
+    let statements = parser.try_with_sql(&text).and_then(|mut all| all.parse_statements());
     let mut statements = statements.map_err(syntax)?;
     if is_too_deep(&mut statements) {
         // Dropping so deep a tree would overflow the stack. The router ends a worker that has grown.

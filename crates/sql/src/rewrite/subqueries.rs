@@ -1,5 +1,6 @@
 //! Subqueries in forms that DataFusion cannot turn into joins, as forms that it can.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use datafusion::common::Result;
@@ -7,12 +8,44 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, FunctionArgumentClause, FunctionArguments, GroupByExpr, LimitClause, OrderBy, OrderByExpr,
     OrderByKind, Query, SelectItem, SetExpr, TableFactor, Value,
 };
+use meridian_sql_wire::{SqlToken, tokens};
 
 use super::calls::array_of;
 use super::{folded, last_name, template};
 use crate::error::unsupported;
 use crate::functions::{Functions, ONLY_ROW};
 use crate::walk::{WalkStep, has_expression, try_walk, walk};
+
+/// Puts a call around the first subquery of a list such as `IN ((SELECT …), (SELECT …))`. The parser takes it for the
+/// query of `IN`, and fails at the comma. So this works on the text.
+pub(crate) fn shield_listed_subqueries(text: &str) -> Cow<'_, str> {
+    let is_word = |token: &SqlToken<'_>, words: &[&str]| matches!(token, SqlToken::Word(word) if words.iter().any(|one| word.eq_ignore_ascii_case(one)));
+    let all = Vec::from_iter(tokens(text));
+    let (mut open, mut insertions) = (Vec::new(), Vec::new());
+    for (index, (place, token)) in all.iter().enumerate() {
+        if *token == SqlToken::Sign('(') {
+            open.push(index);
+        } else if *token == SqlToken::Sign(')')
+            && let Some(first) = open.pop()
+            && let [.., (_, keyword), (_, SqlToken::Sign('(')), (start, _), (_, query)] = &all[..first + 2]
+            && is_word(keyword, &["in"])
+            && is_word(query, &["select", "with", "values"])
+            && matches!(all.get(index + 1), Some((_, SqlToken::Sign(sign))) if *sign != ')')
+        {
+            insertions.extend([(*start, "coalesce("), (*place, ")")]);
+        }
+    }
+    if insertions.is_empty() {
+        return Cow::Borrowed(text);
+    }
+    insertions.sort_unstable();
+    let (mut shielded, mut done) = (String::new(), 0);
+    for (place, inserted) in insertions {
+        shielded.extend([&text[done..place], inserted]);
+        done = place;
+    }
+    Cow::Owned(shielded + &text[done..])
+}
 
 /// Turns `FETCH FIRST` into `LIMIT`.
 pub(super) fn fetch_as_limit(query: &mut Query) -> Result<()> {
