@@ -43,9 +43,15 @@ def test_uncommitted_rows_of_two_tables_differ(db):
     assert db.rows("SELECT (SELECT max(v) FROM p t), (SELECT max(v) FROM q t)") == [(2, 6)]
 
 
+def test_gaps_are_filled_beside_uncommitted_rows(db):
+    db.connection.execute("BEGIN; INSERT INTO a (time, d, v) VALUES ('2026-01-01 03:00', 'x', 2)")
+    assert db.rows(f"SELECT count(*), sum(m) FROM ({FILLED.format('x')}) filled") == [(24, 3)]
+
+
 def test_subqueries_need_no_aliases(db):
     status, text = db.ask(f"SELECT {X}, {Y}")
     assert (status, json.loads(text)) == (200, [{"max(a.v)": 1, "max(a.v):1": 5}])
+    assert db.ask("SELECT (SELECT v AS x FROM p), (SELECT v AS x FROM p)", format="csv") == (200, "x,x\n1.0,1.0\n")
     assert db.rows(f"SELECT sum(v - {X}), sum(v - {Y}) FROM a") == [(4, -4)]
 
 

@@ -174,8 +174,10 @@ fn bounds_of(plan: &LogicalPlan, column: &Column) -> (i64, i64) {
         (LogicalPlan::SubqueryAlias(node), Some(index)) => Some(node.input.schema().qualified_field(index).into()),
         _ => Some(column.clone()),
     };
-    let inputs = plan.inputs().into_iter().filter_map(|input| {
-        below.as_ref().filter(|below| input.schema().has_column(below)).map(|below| bounds_of(input, below))
+    let inputs = plan.inputs().into_iter().filter_map(|input| match (plan, index) {
+        // A table with uncommitted rows is a union.
+        (LogicalPlan::Union(_), Some(index)) => Some(bounds_of(input, &input.schema().qualified_field(index).into())),
+        _ => below.as_ref().filter(|below| input.schema().has_column(below)).map(|below| bounds_of(input, below)),
     });
     let conditions = if let LogicalPlan::Filter(node) = plan { split_conjunction(&node.predicate) } else { Vec::new() };
     let own = conditions.into_iter().filter_map(time_bounds).filter(|(time, _)| time.try_as_col() == Some(column));

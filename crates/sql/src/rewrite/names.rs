@@ -55,7 +55,11 @@ fn name_items(select: &mut Select, is_postgres: bool) {
                     _ if is_column(expr) && is_first && !is_taken => continue,
                     _ if is_column(expr) => marked(&name),
                     // DataFusion names a cast as what it casts.
-                    _ if !is_postgres && is_first && !matches!(expr, Expr::Cast { .. }) => continue,
+                    _ if !is_postgres && is_first && !matches!(expr, Expr::Cast { .. }) => {
+                        // A subquery may have this name for DataFusion too.
+                        aliases.insert(name);
+                        continue;
+                    }
                     _ if is_taken || name == UNNAMED || columns.contains(&name) || !aliases.insert(name.clone()) => {
                         marked(&name)
                     }
