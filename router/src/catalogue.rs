@@ -95,18 +95,14 @@ impl CatalogueService {
         context: &RequestContext,
         request: v1::SetMetricSettingsRequest,
     ) -> Result<v1::SetMetricSettingsReply, Failure> {
-        let lists = [
-            ("promote", &request.promoted),
-            ("replica-labels", &request.replica_labels),
-            ("pair-labels", &request.pair_labels),
-        ]
-        .into_iter();
+        let lists = [("promote", &request.promoted), ("pair-labels", &request.pair_labels)].into_iter();
         let lists = lists.filter_map(|(name, list)| Some(format!(", {name} {:?}", list.as_ref()?.names.join(","))));
         let scope_names = request.has_scope_names.map(|is_on| format!(", scope-names {is_on}"));
         let thinning = request.thinning.as_ref().and_then(|list| thinning_from_wire(&list.rules).ok());
         let thinning = thinning.map(|rules| format!(", thin \"{rules}\""));
         let object = request.database.clone() + &lists.chain(scope_names).chain(thinning).collect::<String>();
         let setting = async {
+            request.check()?;
             let version = self.cluster.refresh(context).await?.cluster_version();
             if request.pair_labels.is_some() && version < ClusterVersion::V0_5 {
                 return Err(needs_version("--pair-labels", ClusterVersion::V0_5));

@@ -89,7 +89,6 @@ class NativeHistograms(PeerTest):
         start = int(time.time() - 60) * 1000
         wide = series("wide", [(start, 1)], sql="x" * 60_000, **{f"l{number}": "x" for number in range(254)})
         self.cluster.meridian("db", "create", "kept")
-        self.cluster.meridian("db", "alter", "kept", "--replica-labels", "replica")
         succeeded(self.meridian.database("kept").write([*waits(start), wide]))
         expected = self.everything("kept")
         self.assertEqual(len(expected), 7)

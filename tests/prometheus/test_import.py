@@ -359,12 +359,11 @@ class FromOtherServers(ImportTest):
         refusal = self.attempt(source.url, "--match", "load", code=3).stderr
         self.assertRegex(refusal, r"(?s)exceeded sample limit \(2\).*raise the source's limits")
 
-    def test_external_labels_arrive_and_replica_labels_are_dropped(self):
+    def test_external_labels_arrive(self):
         source = self.prometheus_with(history(), cluster="eu", replica="a")
         self.assert_copies(source.url, bits(history(), cluster="eu", replica="a"))
         self.create_database()
-        self.cluster.meridian("db", "alter", self.database, "--replica-labels", "replica")
-        self.assert_copies(source.url, bits(history(), cluster="eu"), "--label", "cluster=eu")
+        self.assert_copies(source.url, bits(history(), cluster="eu", replica="a"), "--label", "cluster=eu")
         self.assertIn('"cluster" already', self.attempt(source.url, "--label", "cluster=us", code=3).stderr)
 
     def test_a_selector_finds_a_label_that_equals_an_external_one(self):

@@ -1,20 +1,23 @@
-"""`db alter --pair-labels`, `--replica-labels` and `--thin`: two servers give one series, and old samples thin out."""
+"""`db alter --pair-labels` and `--thin`: two servers give one series, and old samples thin out."""
 
 import itertools
 import math
 import os
 import random
 import subprocess
+import tarfile
 import time
 from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
 
+from harness.dev import dev_server
 from harness.processes import wait_until
-from harness.prometheus_api import EVERYTHING, data_of, series_name, succeeded
+from harness.prometheus_api import EVERYTHING, PrometheusApi, data_of, series_name, succeeded
 from harness.prometheus_peers import PeerTest, prometheus_server, remote_write, scrape_config, wait_for_scrapes
 from harness.prometheus_wire import STALE, histogram, series
+from harness.settings import REPOSITORY
 from prometheus.exporter import exporter
 
 SECOND, MINUTE, HOUR, DAY = 1000, 60_000, 3_600_000, 86_400_000
@@ -77,25 +80,56 @@ class PairLabels(PeerTest):
         self.cluster.meridian("backup", "restore", archive, "--db", "joined", "--as", "restored")
         self.assertEqual(self.meridian.database("restored").dump(), api.dump())
 
-    def test_series_go_on_after_a_change_from_replica_labels(self):
-        api = self.create_database("changed", "--replica-labels", "replica", "--thin", "0s:15s")
-        start, change, end = NOW - HOUR, NOW - 30 * MINUTE, NOW
-        phases = {"a": 200, "b": 9000}
-        succeeded(api.write([counter(start, change, phase, replica=name) for name, phase in phases.items()]))
-        expected = bits([counter(start, change, 200)])
-        wait_until(lambda: api.dump() == expected, "one sample of each interval is left")
-        self.cluster.meridian("db", "alter", "changed", "--pair-labels", "replica", "--thin", "")
-        succeeded(api.write([counter(change, end, phase, replica=name) for name, phase in phases.items()]))
-        self.assertEqual(data_of(api.get("label/replica/values")), ["a", "b"])
-        self.assertEqual(api.dump(end), bits([counter(start, end, 200)]))
+    def test_labels_cannot_be_dropped(self):
+        with self.assertRaisesRegex(AssertionError, "(?s)ended with 2.*--replica-labels.*similar.*--pair-labels"):
+            self.create_database("dropping", "--replica-labels", "replica")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["upgrade", "undrop", "restore"])
+def test_the_replica_labels_of_an_earlier_release_become_pair_labels(way, tmp_path):
+    """`team_a` has the samples of a pair without their label, thinned to 15 s."""
+    for archive in "released/b560afa/data.tar.xz", "backups/b560afa/backup.tar.xz":
+        with tarfile.open(REPOSITORY / "cli/testdata" / archive) as files:
+            files.extractall(tmp_path)
+    with dev_server(tmp_path / "d", flags=["--cold-store", str(tmp_path / "cold")]) as server:
+        api = PrometheusApi(server.url).database("team_a")
+        old_samples = api.dump()
+
+        def settings():
+            return next(line for line in server.attempt("db", "list").stderr.splitlines() if 'of "team_a"' in line)
+
+        def expect_both_servers(end):
+            pair = [counter(end - MINUTE, end, at, prometheus_replica=name) for name, at in [("a", 200), ("b", 9000)]]
+            succeeded(api.write(pair))
+            for selector, count in ("work_total", "1"), ('work_total{prometheus_replica!=""}', "2"):
+                assert api.values(f"count({selector})", time=end / SECOND) == {"{}": count}
+
+        expect_both_servers(NOW - HOUR)
+        assert "--thin 0s:15s" in settings()
+        if way != "upgrade":
+            server.run("db", "alter", "team_a", "--drop-grace", "1d")
+            server.run("db", "drop", "team_a", "--yes")
+        server.run("cluster", "upgrade", "--yes")
+        if way == "undrop":
+            server.run("db", "undrop", "team_a")
+        if way == "restore":
+            server.run("backup", "restore", str(tmp_path / "backup"), "--db", "team_a")
+        assert "--pair-labels" in settings()
+        assert "0s:" not in settings()
+        expect_both_servers(NOW)
+        assert api.dump(NOW - DAY) == old_samples
+        # Queries still know which times are thinned.
+        assert "thinned to one in 15s" in api.evaluate("rate(node_load1[15s])", time=NOW / SECOND - 60).text
+        assert "thinned" not in api.evaluate("rate(node_load1[15s])", time=time.time() + 60).text
 
 
 @pytest.mark.slow
 @pytest.mark.tools("prometheus")
 class Pair(PeerTest):
-    def create_database(self, name, *flags):
+    def create_database(self, name):
         self.cluster.meridian("db", "create", name)
-        self.cluster.meridian("db", "alter", name, "--replica-labels", "prometheus_replica", *flags)
+        self.cluster.meridian("db", "alter", name, "--pair-labels", "prometheus_replica")
         return self.meridian.database(name)
 
     def start_replica(self, name, config):
@@ -105,18 +139,19 @@ class Pair(PeerTest):
         server = prometheus_server(self.folder / name, config | {"global": config["global"] | labels})
         return stack.enter_context(server), stack.close
 
-    def test_a_pair_writes_one_set_of_series(self):
+    def test_a_pair_shows_one_set_of_series(self):
         api = self.create_database("pair")
         config = scrape_config(api=[self.enterContext(exporter())]) | {"remote_write": [remote_write(api)]}
         _, (server, _) = (self.start_replica(name, config) for name in ("first", "second"))
         wait_for_scrapes(server, 8)
         own = int(server.values("sum(count_over_time(up[1h]))")["{}"])
-        wait_until(lambda: api.result(f"count_over_time(up[1h]) >= {2 * own}"), "both have sent their samples")
+        both = f'count(count_over_time(up{{prometheus_replica!=""}}[1h]) >= {own}) == 2'
+        wait_until(lambda: api.result(both), "both have sent their samples")
         self.assertEqual(api.values("sum by (cluster, prometheus_replica) (up)"), {"{cluster=eu}": "1"})
         self.assertEqual(api.values("count(http_requests_total)"), server.values("count(http_requests_total)"))
 
-    def test_a_thinned_pair_has_the_rate_of_one_server_and_outlasts_either(self):
-        api = self.create_database("thinned", "--thin", "0s:1s")
+    def test_a_pair_has_the_rate_of_one_server_and_outlasts_either(self):
+        api = self.create_database("lasting")
         target = self.enterContext(exporter(steady_counters))
         config = scrape_config("1s", api=[target]) | {"remote_write": [remote_write(api)]}
         (first, kill_first), (second, kill_second) = (self.start_replica(name, config) for name in "ab")
@@ -135,9 +170,6 @@ class Pair(PeerTest):
         found, *own = (float(server.values(rate, time=end)["{}"]) for server in (api, first, second))
         for expected in own:
             self.assertAlmostEqual(found / expected, 1, delta=0.02)
-        # Each second has the earlier sample of the two, whichever has arrived first.
-        both = sorted(itertools.chain(*(work(server, start, end) for server in (first, second))))
-        wait_until(lambda: work(api, start, end) == firsts(both, SECOND), "each second has its first sample")
 
         kill_first()
         wait_for_seconds(4)

@@ -1,8 +1,6 @@
 //! The labels of a series in the encoding of remote write 1: one protobuf field 1 for each, with the name as its field
 //! 1 and the value as its field 2. Caches find a series by these bytes, so they are parsed only when it is new.
 
-use std::collections::BTreeSet;
-
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{KeyError, SeriesKey, limits};
 
@@ -84,20 +82,6 @@ pub fn put(name: &[u8], value: &[u8], labels: &mut Vec<u8>) {
     prost::encoding::encode_varint(length.sum::<usize>() as u64, labels);
     put_bytes(1, name, labels);
     put_bytes(2, value, labels);
-}
-
-/// Appends the labels that have none of some names. Returns false if all labels stay, or if they are not valid.
-pub(crate) fn copy_without(mut labels: &[u8], names: &BTreeSet<String>, out: &mut Vec<u8>) -> bool {
-    let mut has_dropped = false;
-    loop {
-        let all = labels;
-        let Ok(Some(mut label)) = take_repeated(&mut labels, 1) else { return has_dropped && all.is_empty() };
-        let name = take_repeated(&mut label, 1).ok().flatten().unwrap_or_default();
-        match names.iter().any(|dropped| dropped.as_bytes() == name) {
-            true => has_dropped = true,
-            false => out.extend_from_slice(&all[..all.len() - labels.len()]),
-        }
-    }
 }
 
 /// Returns the name of the metric, or nothing if it cannot be found. Skips fields that are no labels.

@@ -104,8 +104,7 @@ impl OtlpRules {
 /// Returns how much before its time a delta is stored. A retry gets the same time and overwrites itself, while other
 /// deltas of its millisecond stay beside it.
 fn early_ns(rules: &OtlpRules, shared_resource: Option<u64>, point: [&[u8]; 3]) -> u32 {
-    // The senders of a database with replica labels repeat each other on purpose.
-    if !rules.separates_senders || !rules.settings.replica_labels.is_empty() {
+    if !rules.separates_senders {
         return 0;
     }
     // Several processes may send a resource without an instance id, and may well have counted the same.

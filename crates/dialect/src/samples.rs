@@ -4,7 +4,7 @@
 mod builder; // collects a batch within the limits
 mod error; // refusals of a request, and of parts of it
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -176,35 +176,6 @@ impl SampleBatch {
         })
     }
 
-    /// Removes the labels with some names from all series.
-    pub fn drop_labels(&mut self, names: &BTreeSet<String>, reserve: ReserveMemory<'_>) -> Result<(), DecodeError> {
-        if names.is_empty() {
-            return Ok(());
-        }
-        let Self { body, built, series, kept_exemplars, .. } = self;
-        let mut spans = Vec::from_iter(series.iter_mut().map(|one| &mut one.labels));
-        spans.extend(kept_exemplars.iter_mut().map(|one| &mut one.series));
-        let bytes = spans.iter().map(|span| span.len()).sum();
-        builder::check_size(bytes)?;
-        reserve(bytes)?;
-        let mut copies = Vec::with_capacity(bytes);
-        for span in spans {
-            let start = copies.len();
-            match labels::copy_without(text_of(body, built, span), names, &mut copies) {
-                true => {
-                    *span = (body.len() + built.len() + start) as u32..(body.len() + built.len() + copies.len()) as u32
-                }
-                false => copies.truncate(start),
-            }
-        }
-        if built.is_empty() {
-            *built = copies
-        } else {
-            built.append(&mut copies)
-        }
-        Ok(())
-    }
-
     /// Returns the number of samples.
     pub fn sample_count(&self) -> usize {
         self.samples.len()
@@ -239,15 +210,10 @@ impl SampleBatch {
 
     #[inline]
     fn text(&self, span: &TextSpan) -> &[u8] {
-        text_of(&self.body, &self.built, span)
-    }
-}
-
-#[inline]
-fn text_of<'a>(body: &'a [u8], built: &'a [u8], span: &TextSpan) -> &'a [u8] {
-    match (span.start as usize).checked_sub(body.len()) {
-        None => &body[span.start as usize..span.end as usize],
-        Some(start) => &built[start..][..span.len()],
+        match (span.start as usize).checked_sub(self.body.len()) {
+            None => &self.body[span.start as usize..span.end as usize],
+            Some(start) => &self.built[start..][..span.len()],
+        }
     }
 }
 

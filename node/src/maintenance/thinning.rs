@@ -10,6 +10,7 @@ use meridian_raft::Group;
 use meridian_shard::{Reply, Shard, ShardCommand};
 use meridian_types::{ClusterVersion, DatabaseId, ShardId, Thinning, Timestamp};
 
+use super::pairs;
 use crate::replicas::Replicas;
 
 const PASS_EVERY: Duration = Duration::from_secs(1);
@@ -24,6 +25,7 @@ pub(crate) async fn run(replicas: Replicas) {
     let mut applied: BTreeMap<ShardId, AppliedThinning> = BTreeMap::new();
     loop {
         replicas.process.ticker.tick(PASS_EVERY).await;
+        pairs::replace_replica_labels(&replicas.meta).await;
         let catalogue = replicas.meta.catalogue();
         let Some(now) =
             replicas.process.clock.earliest().filter(|_| catalogue.cluster_version() >= ClusterVersion::V0_4)

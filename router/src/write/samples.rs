@@ -60,8 +60,7 @@ impl WritePath {
         let cache = Arc::clone(&self.metadata_cache);
         let now = self.env.clock.now();
         let decoding = run(&*self.env.work, Class::Parse, move || {
-            let mut batch = decode(&mut held, &rules)?;
-            batch.drop_labels(&rules.settings.replica_labels, &mut |bytes| held.add(bytes))?;
+            let batch = decode(&mut held, &rules)?;
             let due = cache.due(known.as_deref(), batch.all_metadata(), now);
             Ok::<_, Failure>((Arc::new(batch), due, held))
         });

@@ -20,12 +20,8 @@ pub(super) struct MetricArgs {
         hide_possible_values = true, conflicts_with_all = ["policy_name", "detach"])]
     scope_names: Option<bool>,
     /// Labels that distinguish the servers of a Prometheus HA pair, of which PromQL reads the better one; '' is none
-    #[arg(long, value_name = "LABEL,…", value_delimiter = ',',
-        conflicts_with_all = ["policy_name", "detach", "replica_labels"])]
-    pair_labels: Option<Vec<String>>,
-    /// Labels to drop from each sample, in place of --pair-labels; '' is none
     #[arg(long, value_name = "LABEL,…", value_delimiter = ',', conflicts_with_all = ["policy_name", "detach"])]
-    replica_labels: Option<Vec<String>>,
+    pair_labels: Option<Vec<String>>,
     /// For samples older than AGE, keep only the first per series in each INTERVAL; '' is none
     #[arg(long, value_name = "AGE:INTERVAL,…", value_parser = parse_thinning,
         conflicts_with_all = ["policy_name", "detach"])]
@@ -62,7 +58,7 @@ impl MetricArgs {
             database: database.to_owned(),
             promoted: self.promote.as_ref().map(list),
             has_scope_names: self.scope_names,
-            replica_labels: self.replica_labels.as_ref().map(list),
+            replica_labels: None,
             pair_labels: self.pair_labels.as_ref().map(list),
             thinning: self.thin.as_ref().map(|rules| v1::ThinningRules { rules: thinning_to_wire(rules) }),
         };
@@ -81,8 +77,7 @@ impl MetricArgs {
                 "note: up to the newest stored sample, also one in the future, no interval gets shorter than it was",
             );
         }
-        let mut labels = settings.replica_labels.iter().chain(&settings.pair_labels);
-        if labels.any(|label| matches!(label.as_str(), "instance" | "job")) {
+        if settings.pair_labels.iter().any(|label| matches!(label.as_str(), "instance" | "job")) {
             output::say("warning: without the label instance or job, the samples of different targets share a series");
         }
         Ok(())
@@ -91,12 +86,7 @@ impl MetricArgs {
 
 /// Describes the settings of a database in one line, by their flags.
 pub(super) fn describe(settings: &v1::MetricSettings) -> String {
-    let lists = [
-        ("--promote", &settings.promoted),
-        ("--replica-labels", &settings.replica_labels),
-        ("--pair-labels", &settings.pair_labels),
-    ]
-    .into_iter();
+    let lists = [("--promote", &settings.promoted), ("--pair-labels", &settings.pair_labels)].into_iter();
     let lists = lists.filter(|(_, names)| !names.is_empty()).map(|(flag, names)| format!("{flag} {}", names.join(",")));
     let thinning = thinning_from_wire(&settings.thinning).ok().filter(|rules| !rules.all().is_empty());
     let lists = lists.chain(thinning.map(|rules| format!("--thin {rules}")));

@@ -75,19 +75,6 @@ fn a_histogram_is_stored_or_rejected_by_itself() {
 }
 
 #[test]
-fn replica_labels_are_dropped_from_samples_and_exemplars() {
-    let labels = [label("__name__", "up"), label("job", "a"), label("replica", "1")].concat();
-    let request = [
-        message(1, &[labels, sample(1, 1.0), field(3, exemplar(Vec::new()))]),
-        message(1, &[label("__name__", "x"), sample(1, 1.0)]),
-    ];
-    let mut batch = decoded(V1, &request).unwrap();
-    batch.drop_labels(&["replica".into(), "other".into()].into(), &mut |_| Ok(())).unwrap();
-    assert_eq!(batch.lines()[..2], ["up,job=a 1 @1", "x 1 @1"]);
-    assert_eq!(batch.all_exemplars().next().unwrap().series, batch.series().next().unwrap().labels);
-}
-
-#[test]
 fn version_1_keeps_samples_exemplars_and_metadata() {
     let request = [
         message(1, &[label("z", "a,b=\n\\"), label("e", ""), label("__name__", "온도"), sample(-5, STALE_MARKER)]),

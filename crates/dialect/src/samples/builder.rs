@@ -217,6 +217,6 @@ impl<'a> BatchBuilder<'a> {
 }
 
 #[inline]
-pub(super) fn check_size(bytes: usize) -> Result<(), DecodeError> {
+fn check_size(bytes: usize) -> Result<(), DecodeError> {
     if bytes > limits::REQUEST_DECODED_BYTES_MAX { Err(DecodeError::TooLarge) } else { Ok(()) }
 }

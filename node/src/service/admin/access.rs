@@ -2,6 +2,7 @@
 
 use meridian_meta::{Command, LimitsChange, Reply, TokenChange};
 use meridian_proto::{ConvertError, limits_to_wire, metric_settings_to_wire, token_hash, v1};
+use meridian_types::metrics::ServerLabelChange;
 use meridian_types::{ClusterRoles, Token};
 
 use crate::call::{FailureWithLeader, deadline_in, unexpected_reply};
@@ -63,7 +64,13 @@ pub(super) async fn set_metric_settings(
     request: v1::SetMetricSettingsRequest,
 ) -> Result<v1::SetMetricSettingsReply, FailureWithLeader> {
     let database = request.database.clone();
-    let change = request.into_change(meta.process.clock.steady()).map_err(|failure| (failure, None))?;
+    let mut change = request.into_change(meta.process.clock.steady()).map_err(|failure| (failure, None))?;
+    // Replica labels are shown as pair labels, so an empty list must remove them too.
+    if change.server_labels == ServerLabelChange::Pair([].into())
+        && meta.catalogue().metric_settings().get(&database).is_some_and(|known| !known.replica_labels.is_empty())
+    {
+        change.server_labels = ServerLabelChange::Replica([].into());
+    }
     let version = apply(meta, &Command::SetMetricSettings(database.clone(), change)).await?;
     let settings = meta.catalogue().metric_settings().get(&database).cloned().unwrap_or_default();
     Ok(v1::SetMetricSettingsReply { settings: Some(metric_settings_to_wire((&database, &settings))), version })

@@ -13,6 +13,7 @@ use super::Served;
 use super::refuse_router_call;
 use crate::backup::{cut, holds, pins, survivor, uploads};
 use crate::call::{checked_time, status};
+use crate::maintenance::pairs;
 use crate::service::NodeService;
 use crate::services::Services;
 
@@ -87,6 +88,7 @@ impl backups_server::Backups for NodeService {
             Step::End(false) => RestoreStep::Abort,
         };
         self.change(&Command::Restore(RestoreId(request.restore), step)).await?;
+        Box::pin(pairs::replace_replica_labels(self.meta()?)).await;
         served(Ok(DONE))
     }
 

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 use super::Served;
 use super::{policies, refuse_router_call};
 use crate::call::{checked_time, refusal, status};
+use crate::maintenance::pairs;
 use crate::service::NodeService;
 
 #[tonic::async_trait]
@@ -35,7 +36,9 @@ impl Operations for NodeService {
     async fn undrop_database(&self, request: Request<v1::UndropDatabaseRequest>) -> Served<v1::OperationDone> {
         let v1::UndropDatabaseRequest { request, id, name, statements } = request.into_inner();
         let statements = texts(statements, ContinuousQueryId);
-        self.change_names(NameChange::Undrop { request, id: DatabaseId(id), name, statements }).await
+        let done = self.change_names(NameChange::Undrop { request, id: DatabaseId(id), name, statements }).await?;
+        Box::pin(pairs::replace_replica_labels(self.meta()?)).await;
+        Ok(done)
     }
 
     async fn purge_database(&self, request: Request<v1::PurgeDatabaseRequest>) -> Served<v1::OperationDone> {

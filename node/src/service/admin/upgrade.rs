@@ -7,6 +7,7 @@ use meridian_types::{ClusterVersion, Code, Failure, GroupId, Mutant, NodeId};
 
 use crate::call::{FailureWithLeader, not_leader};
 use crate::join::bootstrap::node_statuses;
+use crate::maintenance::pairs;
 use crate::meta::MetaReplica;
 
 /// Raises the cluster version to `to`, as leader of the catalogue, if every node can read it. Repeating this
@@ -27,7 +28,10 @@ pub(super) async fn raise_cluster(
     }
     let nodes = newest_versions(meta, to).await.map_err(|failure| (failure, None))?;
     match meta.command(&Command::RaiseVersion { to, nodes }, at).await? {
-        Reply::Raised(version) => Ok(version),
+        Reply::Raised(version) => {
+            Box::pin(pairs::replace_replica_labels(meta)).await;
+            Ok(version)
+        }
         other => Err((Failure::new(Code::Internal, format!("a raise was answered with {other:?}")), None)),
     }
 }

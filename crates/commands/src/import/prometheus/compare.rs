@@ -123,10 +123,7 @@ fn matchers(copy: &HistoryCopy<'_>) -> Vec<(v1::Matcher, bool)> {
     let selected =
         selected.map(|(matcher, _)| (matcher.tag(), matcher.op(), matcher.value(), matcher.matches_value("")));
     let selected = selected.filter(|(name, ..)| copy.labels.iter().all(|(added, _)| added != name));
-    let kept = added
-        .chain(selected)
-        .filter(|(name, ..)| copy.target.settings.replica_labels.iter().all(|dropped| dropped != name));
-    let matchers = kept.map(|(tag, op, value, holds_without_label)| {
+    let matchers = added.chain(selected).map(|(tag, op, value, holds_without_label)| {
         let op = match op {
             MatchOp::Eq => v1::MatchOp::Eq,
             MatchOp::NotEq => v1::MatchOp::NotEq,
@@ -159,7 +156,7 @@ impl HistorySummary {
         let missing: u64 = self.missing.iter().map(|(_, samples)| samples).sum();
         let help = match (self.refused, missing) {
             (0, 0) => return Ok(()),
-            (0, _) => "series that differ only in a replica label count once; otherwise run the command again",
+            (0, _) => "run the command again",
             _ => "fix the problem shown in the summary, and run the command again",
         };
         let text = format!("{} rejected, and {} missing", counted(self.refused, "sample"), grouped(missing));

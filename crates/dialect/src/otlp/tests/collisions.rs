@@ -102,10 +102,8 @@ fn delta(resource: usize) -> SentPoint {
 #[test]
 fn deltas_of_two_requests_stay_apart_unless_one_repeats_the_other() {
     let separating = OtlpRules { separates_senders: true, ..Default::default() };
-    let settings = MetricSettings { replica_labels: ["replica".into()].into(), ..Default::default() };
-    let of_pair = OtlpRules { settings, ..separating.clone() };
     for (rules, resource, total) in
-        [(&separating, 0, 12), (&separating, 1, 12), (&separating, 2, 12), (&of_pair, 1, 7), (&<_>::default(), 1, 7)]
+        [(&separating, 0, 12), (&separating, 1, 12), (&separating, 2, 12), (&<_>::default(), 1, 7)]
     {
         let mut stored = StoredCounts::new();
         for count in [5, 5, 7, 5, 7] {
