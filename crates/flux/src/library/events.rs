@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_language::{Kind, Name, Result, Scalar, nanos_between};
 
+use super::running::check_ascending;
 use super::{Arguments, Builtin, piped};
 use crate::evaluate::Machine;
 use crate::fold::{keys_beside, times};
@@ -33,6 +34,7 @@ fn duration(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
             table = std::mem::take(waiting);
         }
         let mut borders = times(NAME, &time_column, &table)?;
+        borders.windows(2).try_for_each(|pair| check_ascending(NAME, Some(pair[0]), pair[1]))?;
         if let Some(last) = table.rows.checked_sub(1) {
             let newest = table.take(&[last]);
             if progress.is_last {

@@ -100,7 +100,11 @@ fn derivative(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value>
     let step = TableStep::stateful("derivative", move |(newest, states): &mut (Option<i64>, _), table, progress| {
         let mut times = times("derivative", &time_column, &table)?;
         // A row that repeats a time has no rate.
-        let is_new: Vec<_> = times.iter().map(|time| newest.replace(*time) != Some(*time)).collect();
+        let is_new = times.iter().map(|time| {
+            let before = newest.replace(*time);
+            check_ascending("derivative", before, *time).map(|()| before != Some(*time))
+        });
+        let is_new: Vec<_> = is_new.collect::<Result<_>>()?;
         let mut table = table.filter(|row| is_new[row]);
         let mut is_new = is_new.into_iter();
         times.retain(|_| is_new.next() == Some(true));
@@ -340,6 +344,7 @@ fn with_last_column(mut table: Table, mut results: Vec<Column>) -> Result<Table>
     Ok(table)
 }
 
+/// Refuses a row that is older than the one before it.
 pub(super) fn check_ascending(function: &str, before: Option<i64>, time: i64) -> Result<()> {
     if before.is_none_or(|before| before <= time) {
         return Ok(());
@@ -366,6 +371,7 @@ fn interpolate(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value
             let value =
                 value.ok_or_else(|| Fault::new(format!("{NAME}() takes no nulls: filter by exists r._value")))?;
             if let Some((then, old)) = before.replace((time, value)) {
+                check_ascending(NAME, Some(then), time)?;
                 let slope = (value - old) / nanos_between(then, time) as f64;
                 let mut at = grid.next(grid.start_of(then));
                 while at < time {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_language::{EvenSeries, Fault, HoltWinters, Kind, Name, ParameterSearch, Result, Scalar, Span};
 
 use super::dates::mean_nanos;
+use super::running::check_ascending;
 use super::{Arguments, Builtin, piped};
 use crate::evaluate::Machine;
 use crate::fold::{floats, keys_beside, times, values};
@@ -125,6 +126,7 @@ impl ForecastSpec {
         let rows = times(HOLT_WINTERS, &self.time_column, &table)?.into_iter();
         let interval = i128::from(mean_nanos(self.interval));
         for (time, value) in rows.zip(floats(HOLT_WINTERS, &self.column, &table)?) {
+            check_ascending(HOLT_WINTERS, observed.newest.map(|(newest, _)| newest), time)?;
             let number = (2 * i128::from(time) + interval).div_euclid(2 * interval);
             let gap = match observed.newest {
                 None if value.is_none() => continue,
