@@ -16,8 +16,6 @@ pub(super) struct Annotations {
     infos: BTreeSet<(usize, String)>,
     /// True if the client's limit has cut the answer.
     pub(super) is_truncated: bool,
-    /// True if the answer depends on deltas as if they were running totals.
-    pub(super) misreads_deltas: bool,
 }
 
 /// A note about native histograms. Most name a metric or an operation.

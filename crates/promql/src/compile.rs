@@ -16,7 +16,7 @@ use crate::evaluate::Computation;
 use crate::functions::Function;
 use crate::labels::{Grouping, Labels};
 use crate::operator::Operator;
-use crate::range::{RangeCall, RangeFunction};
+use crate::range::{RangeCall, RangeFunction, ValueUse};
 use crate::relabel::{Relabelling, label_name};
 use crate::run::PromqlQuery;
 use crate::samples::SampleReader;
@@ -98,6 +98,9 @@ impl PromqlCompiler<'_> {
                 self.expression(first, steps)?;
                 rest.iter().try_for_each(|(operation, right)| {
                     self.expression(right, steps)?;
+                    if matches!(operation.operator, Operator::And | Operator::Unless) {
+                        self.note_value_use(ValueUse::Unused);
+                    }
                     let mut operation = operation.clone();
                     operation.prefers_successor = self.widened_scans > widened_before;
                     operation.matching = operation.matching.ignoring_temporality();
@@ -209,15 +212,21 @@ impl PromqlCompiler<'_> {
         self.compute(steps, inputs, computation)
     }
 
-    /// Makes an aggregation part of the last instruction, if that is a scan that can take it. Any scan learns if its
-    /// values are not used.
-    fn push_down(&mut self, across: Across, grouping: &Grouping, at: usize) -> bool {
-        let mut last = self.program.last_mut().map(|last| &mut last.kind);
-        if let Some(InstructionKind::Scan(StepScan { call, .. }) | InstructionKind::Samples(_, Some(call))) = &mut last
+    /// Tells the last instruction, if it reads a selector, what becomes of its values.
+    pub(super) fn note_value_use(&mut self, value_use: ValueUse) {
+        if let Some(InstructionKind::Scan(StepScan { call, .. }) | InstructionKind::Samples(_, Some(call))) =
+            self.program.last_mut().map(|last| &mut last.kind)
         {
-            call.are_values_used = !matches!(across, Across::Count | Across::Group);
+            call.value_use = value_use;
         }
-        match last {
+    }
+
+    /// Makes an aggregation part of the last instruction, if that is a scan that can take it.
+    fn push_down(&mut self, across: Across, grouping: &Grouping, at: usize) -> bool {
+        if matches!(across, Across::Count | Across::Group) {
+            self.note_value_use(ValueUse::Unused);
+        }
+        match self.program.last_mut().map(|last| &mut last.kind) {
             Some(InstructionKind::Scan(scan)) if scan.can_group(grouping) && !self.query.is_plain => {
                 scan.aggregation = Some((across, grouping.clone(), at));
                 true
@@ -255,7 +264,8 @@ impl PromqlCompiler<'_> {
     ) -> Result<()> {
         let inputs = self.arguments(arguments, function == Some(RangeFunction::Quantile), steps)?;
         let (at, marks_resets) = (of.at, self.marks_resets);
-        let call = |function, windows| RangeCall { function, windows, steps, at, marks_resets, are_values_used: true };
+        let call =
+            |function, windows| RangeCall { function, windows, steps, at, marks_resets, value_use: ValueUse::Computed };
         match &of.bare().kind {
             ExpressionKind::Subquery { inner, range, step, shift } => {
                 let (windows, _) = self.windows(range.length(self.span)?, shift, steps)?;

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use meridian_histogram::NativeHistogram;
 use meridian_language::{Budget, QueryHandle, Result};
 use meridian_query::{Matcher, RetentionSelector};
-use meridian_types::metrics::{SAMPLED_DELTA, TEMPORALITY_TAG};
 use meridian_types::{Code, Duration, Failure, RetentionRule};
 
-use crate::annotations::Annotations;
 use crate::answer::PromqlResult;
 use crate::evaluate::Operand;
 use crate::parse;
@@ -29,7 +27,7 @@ pub struct InstantSample {
     pub histogram: Option<Arc<NativeHistogram>>,
 }
 
-/// Takes the result of an instant query. In place of a warning about deltas, all its series get [`SAMPLED_DELTA`].
+/// Takes the result of an instant query.
 pub struct SampleSink(pub Box<dyn FnOnce(Vec<InstantSample>) + Send>);
 
 /// A selector such as `{job="api"}`, to be tested against labels.
@@ -44,6 +42,11 @@ pub fn metric_names(text: &str) -> Result<BTreeSet<Option<String>>, Failure> {
     Ok(tree.selectors().into_iter().map(|selector| selector.name().map(str::to_owned)).collect())
 }
 
+/// True if the text of a query shows that its result is at most one series, without labels.
+pub fn has_no_labels(text: &str) -> bool {
+    parse::query(text, &mut Budget::default()).is_ok_and(|tree| tree.has_no_labels())
+}
+
 pub(super) fn check_type(value_type: ValueType) -> Result<(), Failure> {
     match value_type {
         ValueType::Scalar | ValueType::InstantVector => Ok(()),
@@ -52,10 +55,9 @@ pub(super) fn check_type(value_type: ValueType) -> Result<(), Failure> {
 }
 
 impl SampleSink {
-    pub(super) fn take(self, result: Operand, steps: EvaluationSteps, notes: &Annotations) -> Result<()> {
+    pub(super) fn take(self, result: Operand, steps: EvaluationSteps) -> Result<()> {
         let sample = |VectorSeries { labels, points, .. }: VectorSeries| {
             let point = points.first()?;
-            let labels = if notes.misreads_deltas { labels.with(TEMPORALITY_TAG, SAMPLED_DELTA) } else { labels };
             Some(InstantSample {
                 labels: labels.pairs().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
                 value: point.as_float().unwrap_or_default(),

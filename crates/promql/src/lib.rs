@@ -35,7 +35,7 @@ mod tree_json; // the tree as JSON
 
 pub use api::{PrometheusList, PrometheusLookup, PrometheusRequest, SampleQuery, stored_range};
 pub use format::{format_promql, format_promql_duration};
-pub use instant::{InstantSample, LabelSelector, SampleSink, metric_names};
+pub use instant::{InstantSample, LabelSelector, SampleSink, has_no_labels, metric_names};
 pub use run::{PromqlQuery, PromqlTimes};
 pub use scanner::parse_promql_duration;
 pub use tree_json::parse_promql;

@@ -35,8 +35,17 @@ pub(super) struct RangeCall {
     /// True if histograms learn whether their counter was reset. Prometheus does that, and warns of sums of both sorts,
     /// where only their counts are used.
     pub(super) marks_resets: bool,
-    /// False if it only matters which series have a result, as under `count`.
-    pub(super) are_values_used: bool,
+    pub(super) value_use: ValueUse,
+}
+
+/// The use that a query makes of the values of a selector.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ValueUse {
+    /// It only matters which series have a result, as under `count`.
+    Unused,
+    /// The selector is the whole query, so the client sees the stored samples with their temporality.
+    Shown,
+    Computed,
 }
 
 impl RangeFunction {
@@ -52,26 +61,33 @@ impl RangeFunction {
 }
 
 impl RangeCall {
-    /// True if the values of the samples matter, so that deltas may deserve a warning.
+    /// True if the values of the samples matter, so that they must be checked for deltas.
     pub(super) fn reads_values(self) -> bool {
         use SeriesFunction::{Count, Present, Timestamp};
-        self.are_values_used && !matches!(self.function, RangeFunction::Kernel(Count | Present | Timestamp))
+        self.value_use != ValueUse::Unused
+            && !matches!(self.function, RangeFunction::Kernel(Count | Present | Timestamp))
     }
 
-    /// Warns if a result for stored series is not the one that their running totals would give.
-    pub(super) fn warn_of_deltas(self, result: &VectorSeries, notes: &mut Annotations) {
+    /// Refuses a result for stored series that is not the one that their running totals would give.
+    pub(super) fn check_deltas(self, result: &VectorSeries, notes: &mut Annotations) -> Result<()> {
         use SeriesFunction::{Increase, InstantRate, Rate, Sum};
         let adds_up = matches!(self.function, RangeFunction::Kernel(Increase | InstantRate | Rate | Sum));
         let text = match result.labels.get(TEMPORALITY_TAG) {
-            _ if !self.reads_values() || result.points.is_empty() => return,
+            _ if !self.reads_values() || result.points.is_empty() => return Ok(()),
             DELTA if !adds_up => {
-                "the samples are deltas and not running totals: apply rate or increase directly to the selector"
+                "the samples are deltas and not running totals: apply increase or rate directly to the selector, as \
+                 in increase(x[5m])"
             }
-            SAMPLED_DELTA => "a rule has recorded single deltas as these samples: let it record their rate instead",
-            _ => return,
+            SAMPLED_DELTA => {
+                "a rule has recorded single deltas as these samples: use the increase or rate of the original metric"
+            }
+            _ => return Ok(()),
         };
-        notes.misreads_deltas = true;
+        if self.value_use == ValueUse::Computed {
+            return Err(Fault::at(self.at, text));
+        }
         notes.warn(self.at, text.to_owned());
+        Ok(())
     }
 
     /// Applies the function to the results of a subquery, which has the steps `inner`.
@@ -128,7 +144,7 @@ impl RangeCall {
             other => other,
         };
         let result = Self { function, ..self }.apply(series, parameters, notes, budget)?;
-        self.warn_of_deltas(&result, notes);
+        self.check_deltas(&result, notes)?;
         Ok(result)
     }
 

@@ -14,12 +14,12 @@ use crate::duration::QuerySpan;
 use crate::evaluate::{Computation, Operand, by_type};
 use crate::instant::{SampleSink, check_type};
 use crate::parse;
-use crate::range::RangeCall;
+use crate::range::{RangeCall, ValueUse};
 use crate::samples::{SampleReader, SampledSeries};
 use crate::series::{Point, VectorSeries};
 use crate::step_scan::{ScanOutcome, StepReader};
 use crate::steps::{EvaluationSteps, NANOS_PER_MS};
-use crate::syntax::{Expression, ValueType};
+use crate::syntax::{Expression, ExpressionKind, ValueType};
 
 /// Longest text that is parsed in no time.
 const SHORT_BYTES_MAX: usize = 4 << 10;
@@ -173,6 +173,10 @@ impl PromqlQuery {
             widened_scans: 0,
         };
         compiler.expression(&tree, steps).map_err(|fault| fault.in_text(&self.text))?;
+        // A rule would skip or repeat deltas, and store them without their temporality.
+        if sink.is_none() && matches!(tree.bare().kind, ExpressionKind::Selector { .. }) {
+            compiler.note_value_use(ValueUse::Shown);
+        }
         let PromqlCompiler { program, notes, budget, .. } = compiler;
         let mut run = PromqlRun {
             is_light: program.len() <= LIGHT_INSTRUCTIONS_MAX && program.iter().all(|next| is_light(next, steps)),
@@ -284,7 +288,7 @@ impl PromqlRun {
             let (operand, _) = self.stack.pop().expect("a program leaves its result");
             if let Some(sink) = self.sink.take() {
                 self.phase = RunPhase::Done;
-                return sink.take(operand, self.steps, &self.notes);
+                return sink.take(operand, self.steps);
             }
             return PromqlResult::of(operand, self.steps, self.is_matrix).map(|result| self.answer(result));
         };

@@ -110,7 +110,7 @@ impl StepScan {
         reader
     }
 
-    /// True if the groups would hide deltas that deserve a warning.
+    /// True if the groups would hide deltas from the check.
     fn hides_deltas(&self) -> bool {
         let mut groupings = self.aggregation.iter().map(|(_, grouping, _)| grouping);
         self.call.reads_values() && groupings.any(|grouping| !grouping.includes(TEMPORALITY_TAG))
@@ -223,7 +223,7 @@ impl StepReader {
         if self.stage == ScanStage::Presence {
             return Ok(ScanOutcome::Next(self.scan.reader(ScanStage::Results)));
         }
-        vector.iter().for_each(|series| call.warn_of_deltas(series, notes));
+        vector.iter().try_for_each(|series| call.check_deltas(series, notes))?;
         // The next instruction selects the series of `topk` and `bottomk` from the parts of a group.
         if self.scan.hides_deltas()
             && aggregation.as_ref().is_some_and(|(across, ..)| !across.gives_several())

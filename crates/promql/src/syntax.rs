@@ -133,6 +133,22 @@ impl Expression {
         }
     }
 
+    /// True if its result has no labels, whatever is stored.
+    pub(super) fn has_no_labels(&self) -> bool {
+        match &self.bare().kind {
+            _ if self.value_type == ValueType::Scalar => true,
+            ExpressionKind::Sign { inner, .. } => inner.has_no_labels(),
+            ExpressionKind::Chain(first, rest) => {
+                first.has_no_labels() && rest.iter().all(|(_, right)| right.has_no_labels())
+            }
+            ExpressionKind::Call { function, .. } => matches!(function, Function::ToVector),
+            ExpressionKind::Aggregation {
+                aggregator: Aggregator::Plain(_) | Aggregator::Quantile, grouping, ..
+            } => grouping.names.is_empty() && !grouping.without,
+            _ => false,
+        }
+    }
+
     /// Returns all selectors inside of it.
     pub(super) fn selectors(&self) -> Vec<&Selector> {
         match &self.kind {
