@@ -202,10 +202,60 @@ class Files(RulesTest):
         self.assertEqual(
             wait_until(lambda: ours.values("orders:rate"), "it is recorded"), {"orders:rate{job=shop}": "2"}
         )
-        self.load("deltas", [{"record": "orders:sum", "expr": "sum by (job) (orders_total)"}])
-        wait_until(lambda: ours.values("rate(orders:sum[1m])"), "it is recorded twice")
-        [warning] = ours.evaluate("sum(rate(orders:sum[1m]))").json()["warnings"]
-        self.assertIn("a rule has recorded single deltas", warning)
+        for expression in "sum by (job) (orders_total)", "orders_total", "orders_total - orders_total offset 30s":
+            self.load("deltas", [{"record": f"wrong:{len(expression)}", "expr": expression}])
+            wait_until(
+                lambda text=expression: [(one["query"], one["health"]) for one in rules_of(ours)] == [(text, "err")],
+                "the rule fails",
+            )
+            self.assertIn("apply increase", rules_of(ours)[0]["lastError"])
+        self.assertEqual(ours.result('{__name__=~"wrong.*"}[1h]'), [])
+        refused = ours.evaluate("orders_total - orders_total offset 30s")
+        self.assertEqual((refused.is_client_error, "apply increase" in refused.text), (True, True))
+
+    def load_groups(self, database, name, groups):
+        """Loads a file with these rules by the names of their groups, and returns the messages."""
+        path = self.yaml_file({"groups": [{"name": group, "rules": rules} for group, rules in groups.items()]})
+        command = [self.cluster.binary, "rules", "load", path, "--db", database, "--name", name, "--interval", "1s"]
+        command += ["--query-offset", "0s", "--server", self.cluster.grpc]
+        return subprocess.run(command, capture_output=True, text=True, timeout=90, check=True).stderr
+
+    def test_the_first_rule_that_records_a_series_keeps_it(self):
+        first, second = ({"record": "job:load", "expr": f"vector({value})"} for value in (1, 2))
+        layouts = {
+            "one_group": {"a.yml": {"g": [first, second]}},
+            "two_groups": {"a.yml": {"z": [first], "g": [second]}},
+            "two_files": {"z.yml": {"g": [first]}, "a.yml": {"g": [second]}},
+        }
+        for name, files in layouts.items():
+            self.database(name)
+            *earlier, last = (self.load_groups(name, file, groups) for file, groups in files.items())
+            self.assertNotIn("warning", str(earlier))
+            self.assertRegex(last, 'warning: a rule in the group "g" of "a.yml" records the same series "job:load"')
+        for name in layouts:
+            ours = self.meridian.database(name)
+
+            def states(ours=ours):
+                return {rule["query"]: (rule["health"], rule.get("lastError", "")) for rule in rules_of(ours)}
+
+            wait_until(lambda: states()["vector(2)"][0] == "err", "the second rule fails")
+            wait_until(lambda ours=ours: ours.result("count_over_time(job:load[1h]) > 2"), "both have run again")
+            self.assertIn("already records the series", states()["vector(2)"][1])
+            self.assertEqual(states()["vector(1)"], ("ok", ""))
+            self.assertEqual(ours.values("max_over_time(job:load[1h])"), {"{}": "1"})
+        self.cluster.meridian("rules", "drop", "z.yml", "--db", "two_files")
+        wait_until(lambda: ours.values("job:load") == {"job:load{}": "2"}, "the second rule has the series")
+
+    def test_rules_of_one_name_record_different_series(self):
+        ours, now = self.database("namesakes"), int(time.time()) * 1000
+        succeeded(ours.write([series("level", [(now - 5000, value)], room=room) for value, room in enumerate("abc")]))
+        low, high, total = ({"record": "r", "expr": text} for text in ("level < 1", "level >= 1", "sum(level)"))
+        labelled = [{"record": "r", "expr": room, "labels": {"room": room}} for room in "78"]
+        groups = {"g": [low, total, labelled[0]], "h": [high, total, labelled[1]]}
+        self.assertNotIn("warning", self.load_groups("namesakes", "a.yml", groups))
+        wait_until(lambda: [rule["health"] for rule in rules_of(ours)] == ["ok"] * 6, "all rules have run")
+        expected = {f"r{{room={room}}}": value for room, value in zip("abc78", "01278", strict=True)}
+        self.assertEqual(ours.values("r"), expected | {"r{}": "3"})
 
     def test_series_end_when_their_rule_is_replaced_or_dropped(self):
         ours = self.database("replaced")

@@ -127,6 +127,7 @@ async fn load(args: Load, server: &Server) -> Result<(), CliError> {
         _ => about_database(failure, &args.db),
     })?;
     reply.get_ref().files.iter().for_each(|file| output::say(&describe(file)));
+    reply.get_ref().warnings.iter().for_each(|warning| output::say(&format!("warning: {warning}")));
     if reply.get_ref().lacks_alertmanager {
         output::say("warning: the router has no --alertmanager, so alerts are shown but not sent");
     }

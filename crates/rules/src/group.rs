@@ -11,7 +11,8 @@ use meridian_types::metrics::is_stale;
 
 use crate::alert::{AlertOrigin, Notification, Sending, SeriesLabels};
 use crate::definition::{ALERT_METRICS, RuleGroup, RuleKind};
-use crate::rule::{RuleState, alert_labels, stale_marker};
+use crate::overlap::may_overlap;
+use crate::rule::{RuleState, alert_labels, describe_labels, stale_marker};
 
 /// The query for the alerts that another router has left.
 pub const RESTORING_QUERY: &str = ALERT_METRICS[1];
@@ -27,6 +28,13 @@ pub struct GroupState {
     pub rules: Vec<RuleState>,
     /// Series of rules that were removed.
     orphans: BTreeSet<SeriesLabels>,
+}
+
+/// The series that a recording rule has at present, for the rules of other groups to leave alone.
+#[derive(Clone, Debug)]
+pub struct RecordedSeries {
+    group: Arc<RuleGroup>,
+    state: RuleState,
 }
 
 impl GroupState {
@@ -84,10 +92,39 @@ impl GroupState {
         std::mem::take(&mut self.orphans).iter().map(stale_marker).collect()
     }
 
-    /// Removes the stale markers of a rule for series that an earlier rule has just written.
-    pub fn keep_earlier_samples(&self, rule: usize, samples: &mut Vec<InstantSample>) {
-        let is_written = |labels: &SeriesLabels| self.rules[..rule].iter().any(|one| one.written.contains(labels));
-        samples.retain(|sample| !is_stale(sample.value) || !is_written(&sample.labels));
+    /// Returns the series of its recording rules.
+    pub fn recorded_series(&self) -> impl Iterator<Item = RecordedSeries> {
+        let recordings = self.rules.iter().filter(|state| state.rule().kind == RuleKind::Recording);
+        recordings.map(|state| RecordedSeries { group: Arc::clone(&self.group), state: state.clone() })
+    }
+
+    /// Removes the samples and stale markers that a rule has just made for the series of an earlier rule, of this
+    /// group or of `other_groups`. A rule that loses a sample gets an error.
+    pub fn keep_earlier_samples(
+        &mut self,
+        rule: usize,
+        other_groups: &[RecordedSeries],
+        samples: &mut Vec<InstantSample>,
+    ) {
+        let (before, [own, ..]) = self.rules.split_at_mut(rule) else { return };
+        let others = other_groups.iter().map(|other| (&other.group, &other.state));
+        let earlier = others.chain(before.iter().map(|state| (&self.group, state)));
+        let outputs = own.rule().outputs();
+        let earlier = Vec::from_iter(earlier.filter(|(_, state)| state.rule().outputs() == outputs));
+        let mut lost = BTreeSet::new();
+        let mut error = None;
+        for (group, state) in earlier.iter().filter(|(_, state)| may_overlap(state.rule(), own.rule())) {
+            lost.extend(own.written.intersection(&state.written).cloned());
+            error = error.or_else(|| lost.first().map(|labels| already_recorded(labels, &group.name)));
+        }
+        if error.is_some() {
+            own.error = error;
+            Arc::make_mut(&mut own.written).retain(|labels| !lost.contains(labels));
+        }
+        samples.retain(|sample| match is_stale(sample.value) {
+            true => !earlier.iter().any(|(_, state)| state.written.contains(&sample.labels)),
+            false => !lost.contains(&sample.labels),
+        });
     }
 
     /// Returns the alerts to send. `link` gives the URL that shows a query.
@@ -101,4 +138,12 @@ impl GroupState {
         }
         all
     }
+}
+
+fn already_recorded(labels: &SeriesLabels, group: &str) -> String {
+    format!(
+        "an earlier rule, in the group {group:?}, already records the series {}, and its samples stay: give one of the \
+         rules another name or other labels",
+        describe_labels(labels)
+    )
 }

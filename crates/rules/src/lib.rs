@@ -6,6 +6,7 @@ mod definition; // groups and rules, as they are stored
 mod file; // reads and checks a rule file
 mod group; // the state of a group between evaluations
 mod order; // groups that wait for each other
+mod overlap; // rules that record the same series
 mod print; // groups as YAML
 mod rule; // one evaluation of one rule
 mod search; // the last results of the alerts that another router has left
@@ -16,8 +17,9 @@ mod yaml; // documents as trees with positions
 pub use alert::{Notification, Sending};
 pub use definition::{LabelSet, Rule, RuleGroup, RuleKind, StatedKeys, decode_groups, encode_groups};
 pub use file::{FileDefaults, RuleFileError, parse_rule_file, parse_rule_group};
-pub use group::{FIRING_QUERY, GroupState, RESTORING_QUERY};
+pub use group::{FIRING_QUERY, GroupState, RESTORING_QUERY, RecordedSeries};
 pub use order::dependencies;
+pub use overlap::{CertainOverlap, certain_overlaps, earlier_recorders};
 pub use print::groups_to_yaml;
 pub use rule::{Evaluation, RuleOutcome, RuleState};
 pub use search::AlertSearch;

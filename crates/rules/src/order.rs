@@ -1,9 +1,10 @@
-//! Finds the groups whose recordings another group reads. It waits for them, so that its results do not depend on which
-//! of them happens to run first.
+//! Finds the groups whose recordings another group reads, or may record too. It waits for them, so that its results do
+//! not depend on which of them happens to run first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::definition::{Rule, RuleGroup};
+use crate::overlap::earlier_recorders;
 
 /// Returns for each group of one database the indices of those that it waits for. Of groups that read each other, one
 /// does not wait.
@@ -18,12 +19,15 @@ pub fn dependencies(groups: &[&RuleGroup]) -> Vec<BTreeSet<usize>> {
     }));
     // A depth-first search drops each edge that leads back into its own path.
     let (mut is_seen, mut is_on_path) = (vec![false; groups.len()], vec![false; groups.len()]);
+    // The length of the longest chain of groups that each one reads.
+    let mut depths = vec![0_usize; groups.len()];
     for root in (0..groups.len()).rev() {
         let mut path = Vec::from_iter((!is_seen[root]).then_some((root, 0)));
         while let Some((group, from)) = path.pop() {
             (is_seen[group], is_on_path[group]) = (true, true);
             let Some(next) = all[group].range(from..).next().copied() else {
                 is_on_path[group] = false;
+                depths[group] = all[group].iter().map(|input| depths[*input] + 1).max().unwrap_or(0);
                 continue;
             };
             path.push((group, next + 1));
@@ -33,6 +37,10 @@ pub fn dependencies(groups: &[&RuleGroup]) -> Vec<BTreeSet<usize>> {
                 path.push((next, 0));
             }
         }
+    }
+    // Every edge leads to a lower depth, or to an earlier group of the same depth, so these close no circle.
+    for (group, earlier) in earlier_recorders(groups).into_iter().enumerate() {
+        all[group].extend(earlier.into_iter().filter(|other| depths[*other] <= depths[group]));
     }
     all
 }

@@ -237,6 +237,9 @@ fn with_labels<'a>(labels: &'a [(String, String)], added: impl Iterator<Item = (
 }
 
 fn duplicate(labels: &[(String, String)]) -> String {
-    let labels = Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value:?}"))).join(", ");
-    format!("two results have the same labels after those of the rule are applied: {{{labels}}}")
+    format!("two results have the same labels after those of the rule are applied: {}", describe_labels(labels))
+}
+
+pub(crate) fn describe_labels(labels: &[(String, String)]) -> String {
+    format!("{{{}}}", Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value:?}"))).join(", "))
 }

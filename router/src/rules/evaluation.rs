@@ -11,7 +11,8 @@ use meridian_env::{Backoff, Class, run};
 use meridian_language::{Catalogue, QueryHandle, QueryRun};
 use meridian_promql::{InstantSample, PromqlQuery, PromqlTimes, SampleSink};
 use meridian_rules::{
-    AlertSearch, Evaluation, FIRING_QUERY, GroupState, RESTORING_QUERY, RuleOutcome, RuleState, TemplateAnswers,
+    AlertSearch, Evaluation, FIRING_QUERY, GroupState, RESTORING_QUERY, RecordedSeries, RuleOutcome, RuleState,
+    TemplateAnswers,
 };
 use meridian_types::{Code, Failure, Kind, Timestamp};
 use parking_lot::Mutex;
@@ -57,8 +58,12 @@ struct RuleQuery {
 }
 
 impl GroupRun {
-    /// Returns the next state, once all samples are stored.
-    pub(super) async fn evaluate(&self, mut state: GroupState) -> Result<GroupState, Interrupted> {
+    /// Returns the next state, once all samples are stored. It leaves the series of `other_groups` alone.
+    pub(super) async fn evaluate(
+        &self,
+        mut state: GroupState,
+        other_groups: &[RecordedSeries],
+    ) -> Result<GroupState, Interrupted> {
         let Self { ref service, time_ms, .. } = *self;
         let mut earlier_alerts = Vec::new();
         let (is_restoring, lookback) = (state.needs_restoring(), RESTORED_MS_MAX.max(2 * state.group.interval_ms));
@@ -93,7 +98,7 @@ impl GroupRun {
             match self.evaluate_rule(recalled.as_ref().unwrap_or(rule), &evaluation).await? {
                 Ok((next, mut samples)) => {
                     state.rules[index] = next;
-                    state.keep_earlier_samples(index, &mut samples);
+                    state.keep_earlier_samples(index, other_groups, &mut samples);
                     unwritten.append(&mut samples);
                 }
                 Err(error) => state.rules[index].error = Some(error),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_env::{Class, run};
 use meridian_proto::v1;
-use meridian_rules::{FileDefaults, GroupStatus, RuleGroup, RuleKind, ShownGroup};
+use meridian_rules::{CertainOverlap, FileDefaults, GroupStatus, RuleGroup, RuleKind, ShownGroup};
 use meridian_types::limits::RULE_LOAD_BYTES_MAX;
 use meridian_types::{Access, ClusterVersion, Code, Failure, name_is_valid};
 
@@ -19,6 +19,8 @@ pub(super) const INTERVAL_MS: i64 = 60_000;
 /// Samples of remote write mostly arrive within this time.
 pub(super) const QUERY_OFFSET_MS: i64 = 30_000;
 const FILE_NAME_BYTES_MAX: usize = 255;
+/// Further warnings of a load would add nothing.
+const WARNINGS_MAX: usize = 20;
 
 impl RuleService {
     /// Checks and stores files, and returns once this router knows of them.
@@ -115,10 +117,13 @@ impl RuleService {
         }
         let mut rules = parsed.values().flatten().flat_map(|group| &group.rules);
         let has_alerts = rules.any(|rule| rule.kind != RuleKind::Recording);
-        Ok(v1::LoadRulesReply {
+        let lacks_alertmanager = has_alerts && self.process.config.alerting.alertmanagers.is_empty();
+        let describing = move || v1::LoadRulesReply {
             files: parsed.iter().map(|(name, groups)| compared(name, groups, &before)).collect(),
-            lacks_alertmanager: has_alerts && self.process.config.alerting.alertmanagers.is_empty(),
-        })
+            lacks_alertmanager,
+            warnings: overlap_warnings(&parsed, &before),
+        };
+        Ok(run(&*self.process.env.work, Class::LongScan, describing).await)
     }
 
     pub(super) async fn check_database(&self, context: &RequestContext, name: &str) -> Result<(), Failure> {
@@ -188,6 +193,36 @@ fn compared(name: &str, groups: &[RuleGroup], before: &[v1::StoredRuleFile]) -> 
         has_changed: old.as_ref().is_some_and(|old| old != groups),
         removed_groups: removed.map(|group| group.name.clone()).collect(),
     }
+}
+
+/// Describes the rules of `loaded` files that are certain to record the series of another rule.
+fn overlap_warnings(loaded: &BTreeMap<String, Vec<RuleGroup>>, before: &[v1::StoredRuleFile]) -> Vec<String> {
+    let stored = in_load_order(before).into_iter().map(|file| (&file.name, decoded(file).unwrap_or_default()));
+    // A file that has not changed keeps its place.
+    let kept = Vec::from_iter(stored.filter(|(name, groups)| loaded.get(*name).is_none_or(|new| new == groups)));
+    let changed = loaded.iter().filter(|(name, _)| kept.iter().all(|(known, _)| known != name));
+    let files = kept.iter().map(|(name, groups)| (*name, groups)).chain(changed);
+    let (names, groups): (Vec<_>, Vec<_>) =
+        files.flat_map(|(name, groups)| groups.iter().map(move |group| (name, group))).unzip();
+    let place = |index: usize| format!("the group {:?} of {:?}", groups[index].name, names[index]);
+    let overlaps = meridian_rules::certain_overlaps(&groups).into_iter();
+    let overlaps = overlaps.filter(|overlap| loaded.contains_key(names[overlap.later])).take(WARNINGS_MAX);
+    let warnings = overlaps.map(|CertainOverlap { metric, earlier, later }| {
+        format!(
+            "a rule in {} records the same series {metric:?} as an earlier one in {}, whose samples stay: give one of \
+             them another name or other labels",
+            place(later),
+            place(earlier)
+        )
+    });
+    warnings.collect()
+}
+
+/// Sorts the files of a database so that a file that is loaded takes no series from those that are there.
+pub(super) fn in_load_order(files: &[v1::StoredRuleFile]) -> Vec<&v1::StoredRuleFile> {
+    let mut files = Vec::from_iter(files);
+    files.sort_by_key(|file| file.loaded);
+    files
 }
 
 pub(super) fn decoded(file: &v1::StoredRuleFile) -> Result<Vec<RuleGroup>, Failure> {

@@ -151,6 +151,8 @@ impl Job for RuleJob {
     }
 
     fn start(&mut self, id: u64, _: Instant) -> Option<BoxFuture<'static, Result<GroupState, Failure>>> {
+        let recorded =
+            Vec::from_iter(self.earlier_recorders(self.groups.get(&id)?).flat_map(TrackedGroup::recorded_series));
         let group = self.groups.get_mut(&id)?;
         let needs_proof = group.may_need_lost_shard(&self.databases[&group.database]);
         let state = group.start(self.service.now_ms(), &self.databases[&group.database]);
@@ -164,7 +166,7 @@ impl Job for RuleJob {
             if needs_proof {
                 run.prove_independence(&state).await?;
             }
-            run.evaluate(state).await
+            run.evaluate(state, &recorded).await
         };
         Some(running.map_err(|Interrupted(failure)| failure).boxed())
     }
@@ -246,10 +248,17 @@ impl RuleJob {
         }
     }
 
-    /// True if the group reads the recordings of another, which is due for the same time or an earlier one.
+    /// True if the group needs the recordings of another, which is due for the same time or an earlier one.
     fn waits_for_input(&self, group: &TrackedGroup, now_ms: i64) -> bool {
-        let mut inputs = group.waits_for.iter().filter_map(|id| self.groups.get(id));
-        inputs.any(|input| input.schedule.due_at() <= now_ms && input.schedule.next() <= group.schedule.next())
+        let inputs = group.waits_for.iter().filter_map(|id| Some((id, self.groups.get(id)?)));
+        inputs.filter(|(_, input)| input.schedule.due_at() <= now_ms).any(|(id, input)| {
+            // After a takeover, only an evaluation tells which series a group has.
+            input.schedule.next() <= group.schedule.next() || !input.has_run() && group.earlier_recorders.contains(id)
+        })
+    }
+
+    fn earlier_recorders(&self, group: &TrackedGroup) -> impl Iterator<Item = &TrackedGroup> {
+        group.earlier_recorders.iter().filter_map(|id| self.groups.get(id))
     }
 }
 

@@ -1,14 +1,15 @@
 //! One group of the job: its schedule, its state, and changes of its definition.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_env::Backoff;
 use meridian_proto::v1;
-use meridian_rules::{GroupState, GroupStatus, RuleGroup, Sending};
+use meridian_rules::{GroupState, GroupStatus, RecordedSeries, RuleGroup, Sending};
 use meridian_types::{Failure, Mutant};
 
 use super::database::TrackedDatabase;
-use super::files::decoded;
+use super::files::{decoded, in_load_order};
 use super::notifier::Notifier;
 use super::schedule::Schedule;
 use super::{RuleService, group_id};
@@ -27,6 +28,7 @@ pub(super) struct DefinedGroup {
     pub(super) database: Arc<str>,
     pub(super) state: GroupState,
     waits_for: Vec<u64>,
+    earlier_recorders: Vec<u64>,
     /// The last time that is known to be done.
     done_ms: Option<i64>,
     /// The time that was due when its file was loaded.
@@ -37,8 +39,10 @@ pub(super) struct DefinedGroup {
 pub(super) struct TrackedGroup {
     pub(super) database: Arc<str>,
     pub(super) schedule: Schedule,
-    /// Ids of the groups whose recordings it reads.
+    /// Ids of the groups whose recordings it needs.
     pub(super) waits_for: Vec<u64>,
+    /// Ids of the groups that keep a series if this one records it too.
+    pub(super) earlier_recorders: Vec<u64>,
     /// The clock at the start of the evaluation that is under way.
     running_since_ms: Option<i64>,
     state: GroupState,
@@ -82,13 +86,16 @@ impl DefinedGroup {
         let mut all = Vec::new();
         for files in stored.files.chunk_by(|a, b| a.database == b.database) {
             let mut groups = Vec::new();
-            for file in files {
+            for file in in_load_order(files) {
                 groups.extend(
                     decoded(file)?.into_iter().map(|group| (group_id(file, &group.name), file, Arc::new(group))),
                 );
             }
-            let dependencies = meridian_rules::dependencies(&Vec::from_iter(groups.iter().map(|(.., group)| &**group)));
-            for ((id, file, group), inputs) in groups.iter().zip(dependencies) {
+            let definitions = Vec::from_iter(groups.iter().map(|(.., group)| &**group));
+            let dependencies = meridian_rules::dependencies(&definitions);
+            let recorders = meridian_rules::earlier_recorders(&definitions);
+            let ids = |indices: &BTreeSet<usize>| indices.iter().map(|index| groups[*index].0).collect();
+            for (index, (id, file, group)) in groups.iter().enumerate() {
                 let first_ms = file.loaded / 1_000_000 - group.query_offset_ms;
                 let done_ms = stored.progress.as_ref().and_then(|progress| {
                     progress.evaluated_ms.get(id).copied().or(progress.others_ms.filter(|time| *time >= first_ms))
@@ -97,7 +104,8 @@ impl DefinedGroup {
                     id: *id,
                     database: file.database.as_str().into(),
                     state: GroupState::new(Arc::clone(group)),
-                    waits_for: inputs.into_iter().map(|index| groups[index].0).collect(),
+                    waits_for: ids(&dependencies[index]),
+                    earlier_recorders: ids(&recorders[index]),
                     done_ms,
                     first_ms,
                 });
@@ -117,7 +125,7 @@ impl DefinedGroup {
 impl TrackedGroup {
     /// Begins with a time that may be done already. Evaluating it again tells which series the rules have.
     pub(super) fn new(
-        DefinedGroup { database, state, waits_for, done_ms, first_ms, .. }: DefinedGroup,
+        DefinedGroup { database, state, waits_for, earlier_recorders, done_ms, first_ms, .. }: DefinedGroup,
         now_ms: i64,
     ) -> Self {
         let from_ms = done_ms.unwrap_or(first_ms);
@@ -125,6 +133,7 @@ impl TrackedGroup {
             database,
             schedule: Schedule::new(state.group.interval_ms, state.group.query_offset_ms, from_ms),
             waits_for,
+            earlier_recorders,
             running_since_ms: None,
             state,
             next_definition: None,
@@ -139,8 +148,9 @@ impl TrackedGroup {
         }
     }
 
-    pub(super) fn redefined(self, DefinedGroup { state, waits_for, .. }: DefinedGroup) -> Self {
-        let mut next = Self { waits_for, next_definition: Some(state.group), is_removed: false, ..self };
+    pub(super) fn redefined(self, DefinedGroup { state, waits_for, earlier_recorders, .. }: DefinedGroup) -> Self {
+        let mut next =
+            Self { waits_for, earlier_recorders, next_definition: Some(state.group), is_removed: false, ..self };
         next.follow_definition();
         next
     }
@@ -170,6 +180,15 @@ impl TrackedGroup {
 
     pub(super) fn is_running(&self) -> bool {
         self.running_since_ms.is_some()
+    }
+
+    /// True once this router has evaluated it.
+    pub(super) fn has_run(&self) -> bool {
+        self.last.is_some()
+    }
+
+    pub(super) fn recorded_series(&self) -> impl Iterator<Item = RecordedSeries> {
+        self.state.recorded_series()
     }
 
     pub(super) fn is_interrupted(&self) -> bool {

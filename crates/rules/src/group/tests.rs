@@ -174,3 +174,21 @@ fn a_recording_ends_the_series_that_it_no_longer_has() {
     assert_eq!(text(&state.take_orphans()), "r y stale");
     assert!(evaluate(&mut state, 3, "xy", &[]).0.contains("the same labels"));
 }
+
+#[test]
+fn the_earlier_rule_keeps_a_series_until_it_has_no_result_for_it() {
+    let mut first = GroupState::new(group("{record: r, expr: a}"));
+    let mut later = GroupState::new(group("{record: r, expr: b}"));
+    for (minute, hosts, later_hosts, expected, has_error) in [
+        (1, "x", "y", "r y 1", false),
+        (2, "x", "xy", "r y 2", true),
+        (3, "y", "x", "r x 3", false),
+        (4, "xy", "x", "", true),
+        (5, "", "", "", false),
+    ] {
+        evaluate(&mut first, minute, hosts, &[]);
+        let (_, mut samples) = evaluate(&mut later, minute, later_hosts, &[]);
+        later.keep_earlier_samples(0, &Vec::from_iter(first.recorded_series()), &mut samples);
+        assert_eq!((&*text(&samples), later.rules[0].error.is_some()), (expected, has_error), "{minute}");
+    }
+}
