@@ -127,6 +127,10 @@ class RandomPromql:
     def expression(self, rule: str = "query", depth: int = 0) -> str:
         is_leaf = rule in RECURSIVE and depth >= self.random.randint(2, DEPTH_MAX)
         text = self.rules[rule][0] if is_leaf else self.random.choice(self.rules[rule])
+        return self.expand(text, depth)
+
+    def expand(self, text: str, depth: int = 0) -> str:
+        """Replaces each <name> of a text."""
         return re.sub(r"(?<!\?P)<(\w+)>", lambda name: self.expression(name[1], depth + 1), text)
 
     def times(self) -> dict[str, int]:
