@@ -86,42 +86,43 @@ class PairLabels(PeerTest):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("way", ["upgrade", "undrop", "restore"])
-def test_the_replica_labels_of_an_earlier_release_become_pair_labels(way, tmp_path):
-    """`team_a` has the samples of a pair without their label, thinned to 15 s."""
+def test_the_replica_labels_of_an_earlier_release_become_pair_labels(tmp_path):
+    """Both teams have the samples of a pair without their label. Those of `team_a` are thinned to 15 s."""
     for archive in "released/b560afa/data.tar.xz", "backups/b560afa/backup.tar.xz":
         with tarfile.open(REPOSITORY / "cli/testdata" / archive) as files:
             files.extractall(tmp_path)
     with dev_server(tmp_path / "d", flags=["--cold-store", str(tmp_path / "cold")]) as server:
-        api = PrometheusApi(server.url).database("team_a")
-        old_samples = api.dump()
+        team_a = PrometheusApi(server.url).database("team_a")
+        old_samples = team_a.dump()
 
-        def settings():
-            return next(line for line in server.attempt("db", "list").stderr.splitlines() if 'of "team_a"' in line)
+        def settings(name):
+            return next(line for line in server.attempt("db", "list").stderr.splitlines() if f'of "{name}"' in line)
 
-        def expect_both_servers(end):
-            pair = [counter(end - MINUTE, end, at, prometheus_replica=name) for name, at in [("a", 200), ("b", 9000)]]
+        def expect_both_servers(name, end):
+            api = PrometheusApi(server.url).database(name)
+            pair = [counter(end - MINUTE, end, at, prometheus_replica=own) for own, at in [("a", 200), ("b", 9000)]]
             succeeded(api.write(pair))
             for selector, count in ("work_total", "1"), ('work_total{prometheus_replica!=""}', "2"):
                 assert api.values(f"count({selector})", time=end / SECOND) == {"{}": count}
 
-        expect_both_servers(NOW - HOUR)
-        assert "--thin 0s:15s" in settings()
-        if way != "upgrade":
-            server.run("db", "alter", "team_a", "--drop-grace", "1d")
-            server.run("db", "drop", "team_a", "--yes")
-        server.run("cluster", "upgrade", "--yes")
-        if way == "undrop":
-            server.run("db", "undrop", "team_a")
-        if way == "restore":
-            server.run("backup", "restore", str(tmp_path / "backup"), "--db", "team_a")
-        assert "--pair-labels" in settings()
-        assert "0s:" not in settings()
-        expect_both_servers(NOW)
-        assert api.dump(NOW - DAY) == old_samples
+        expect_both_servers("team_a", NOW - HOUR)
+        assert all("--thin 0s:" in settings(name) for name in ("team_a", "team_b"))
+        server.run("db", "alter", "team_b", "--drop-grace", "1d")
+        server.run("db", "drop", "team_b", "--yes")
+        for name, command in {
+            "team_a": ["cluster", "upgrade", "--yes"],
+            "team_b": ["db", "undrop", "team_b"],
+            "copy": ["backup", "restore", str(tmp_path / "backup"), "--db", "team_a", "--as", "copy"],
+        }.items():
+            server.run(*command)
+            found = settings(name)
+            assert "--pair-labels" in found and "0s:" not in found, found
+            expect_both_servers(name, NOW)
+        assert team_a.dump(NOW - DAY) == old_samples
         # Queries still know which times are thinned.
-        assert "thinned to one in 15s" in api.evaluate("rate(node_load1[15s])", time=NOW / SECOND - 60).text
-        assert "thinned" not in api.evaluate("rate(node_load1[15s])", time=time.time() + 60).text
+        short_rate = "rate(node_load1[15s])"
+        assert "thinned to one in 15s" in team_a.evaluate(short_rate, time="2025-10-09T10:00:00Z").text
+        assert "thinned" not in team_a.evaluate(short_rate, time=time.time() + 60).text
 
 
 @pytest.mark.slow

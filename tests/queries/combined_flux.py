@@ -61,7 +61,7 @@ def values(rows: list[Row]) -> list[float]:
 
 
 def marked(column: str, *parts: list[Row]) -> list[Row]:
-    return [row | {column: name} for name, rows in zip("abc", parts) for row in rows]
+    return [row | {column: name} for name, rows in zip("abc", parts, strict=False) for row in rows]
 
 
 def key(row: Row) -> Row:
@@ -97,8 +97,12 @@ FORMS = [
         'union(tables: [a |> set(key: "n", value: "a"), b |> set(key: "n", value: "b")])',
         lambda a, b, _: marked("n", a, b),
     ),
-    Form(f"{TOTAL}union(tables: [a, union(tables: [b, c])]) |> total()", lambda a, b, c: [{"_value": total(a + b + c)}]),
-    Form('a |> yield(name: "a")\nb |> yield(name: "b")\nc |> yield(name: "c")', lambda *parts: marked("result", *parts)),
+    Form(
+        f"{TOTAL}union(tables: [a, union(tables: [b, c])]) |> total()", lambda a, b, c: [{"_value": total(a + b + c)}]
+    ),
+    Form(
+        'a |> yield(name: "a")\nb |> yield(name: "b")\nc |> yield(name: "c")', lambda *parts: marked("result", *parts)
+    ),
     Form(
         'union(tables: [a |> yield(name: "a"), b |> yield(name: "b")]) |> yield(name: "c")',
         lambda a, b, _: marked("result", a, b, a + b),
@@ -171,10 +175,11 @@ class CombinedProgram:
         body = body.replace("KEYS", json.dumps(keys)).splitlines()
         lines = ['import "array"', *(line for line in body if line.startswith("import"))]
         if self.shares_steps:
-            shared = [steps[0] for steps in itertools.takewhile(lambda steps: len(set(steps)) == 1, zip(*pipelines))]
+            side_by_side = zip(*pipelines, strict=False)
+            shared = [steps[0] for steps in itertools.takewhile(lambda steps: len(set(steps)) == 1, side_by_side)]
             lines.append(f"shared = {' |> '.join(shared)}")
             pipelines = [["shared", *steps[len(shared) :]] for steps in pipelines]
-        lines += [f"{name} = {' |> '.join(steps)}" for name, steps in zip("abc", [*pipelines, ["a"]])]
+        lines += [f"{name} = {' |> '.join(steps)}" for name, steps in zip("abc", [*pipelines, ["a"]], strict=False)]
         return "\n".join(lines + [line for line in body if not line.startswith("import")])
 
     def expected(self, parts: list[list[Row]]) -> list[Row]:

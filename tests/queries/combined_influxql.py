@@ -107,7 +107,9 @@ class CombinedInfluxql:
         wrapped = [draw.choice(wrappers) for _ in range(3)]
 
         def form(scans: list[Scan]) -> str:
-            columns = joint.join(outer.format(f"{call}({scan['field']})") for outer, scan in zip(wrapped, scans))
+            columns = joint.join(
+                outer.format(f"{call}({scan['field']})") for outer, scan in zip(wrapped, scans, strict=False)
+            )
             return f"SELECT {columns} FROM {scans[0]['measurement']} {scans[0]['where']}{groups}"
 
         return CombinedRequest(form, self.scans("field"))
@@ -146,7 +148,7 @@ class CombinedInfluxql:
         call, joint = self.draw.choice(["sum", "mean", "min", "max"]), self.draw.choice([", ", ", ", " - "])
 
         def form(scans: list[Scan]) -> str:
-            named = dict(zip("xyz", scans))
+            named = dict(zip("xyz", scans, strict=False))
             sources = ", ".join(source.format(name=name, **scan) for name, scan in named.items())
             return f"SELECT {joint.join(f'{call}({name})' for name in named)} FROM {sources} {clauses}"
 
