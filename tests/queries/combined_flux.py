@@ -171,8 +171,8 @@ class CombinedProgram:
     def text(self, is_pushed_down: bool = True) -> str:
         pipelines = [self.steps(scan, is_pushed_down) for scan in self.scans]
         keys = [*self.shape.keys, "all"]
-        body = self.form.text.replace("SAME_KEYS", " and ".join(f"l.{name} == r.{name}" for name in keys))
-        body = body.replace("KEYS", json.dumps(keys)).splitlines()
+        form = self.form.text.replace("SAME_KEYS", " and ".join(f"l.{name} == r.{name}" for name in keys))
+        body = form.replace("KEYS", json.dumps(keys)).splitlines()
         lines = ['import "array"', *(line for line in body if line.startswith("import"))]
         if self.shares_steps:
             side_by_side = zip(*pipelines, strict=False)
