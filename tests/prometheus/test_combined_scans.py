@@ -50,7 +50,9 @@ def test_answers_equal_those_of_prometheus(meridian, tmp_path, count):
 def compare_query(servers, prometheus, query, times):
     text = query.text()
     expected = prometheus.evaluate(text, **times)
-    if "step" in times and "same labelset" in expected.text:
+    # In a range query, Prometheus 2 overlooks the parameter of an aggregation when it applies `@`.
+    has_parameter = text.startswith(("quantile(", "sum(topk(")) and "@" in text
+    if "step" in times and (has_parameter or "same labelset" in expected.text):
         expected = step_by_step(prometheus, text, **times)
     confused = prometheus.evaluate(replace(query, scans=query.scans[:1]).text(), **times)
     faults = {server.url: compare(text, server.evaluate(text, **times), expected) for server in servers}
