@@ -10,7 +10,7 @@ mod series_settings; // retention by selector, and the limit on active series
 mod tokens; // creates and revokes tokens
 mod trims; // protects rollups from deletes of old rows
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use meridian_client::{Cluster, Database, Map};
 use meridian_env::Env;
@@ -18,12 +18,14 @@ use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, 
 use meridian_types::{ClusterVersion, Duration, Failure, MemoryBudget, Timestamp};
 
 use crate::auth::{Authorizer, RequestContext};
+use crate::continuous::ContinuousQueries;
 use crate::lookup::needs_version;
 use crate::process::Process;
 
 pub(crate) use continuous::{Definitions, read_all};
 pub(crate) use policies::described;
 pub(crate) use query_databases::QueryDatabases;
+pub(crate) use trims::changing_deletes;
 
 /// Passes changes on to the catalogue.
 #[derive(Debug)]
@@ -32,12 +34,14 @@ pub(crate) struct CatalogueService {
     cluster: Cluster,
     auth: Arc<Authorizer>,
     budget: MemoryBudget,
+    /// Looks up the windows that a trim affects. It is made later, since queries need this service.
+    pub(crate) continuous: OnceLock<Weak<ContinuousQueries>>,
 }
 
 impl CatalogueService {
     pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>) -> Self {
         let Process { env, cluster, budget, .. } = process.clone();
-        Self { env, cluster, auth: Arc::clone(auth), budget: budget.queries }
+        Self { env, cluster, auth: Arc::clone(auth), budget: budget.queries, continuous: OnceLock::new() }
     }
 
     /// Lists the databases on which the caller has a role.

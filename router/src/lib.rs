@@ -173,7 +173,7 @@ async fn serve(
     let (stop_sender, stopping) = watch::channel(false);
     let process = Process::new(env.clone(), config.clone(), cluster.clone(), stopping);
     let services = Arc::new(Services::new(process, Arc::clone(alerts), &grpc.local_addr()));
-    let continuous = ContinuousQueries::new(&services, &services.auth, &services.queries, &services.diagnostics);
+    let continuous = ContinuousQueries::new(&services);
     let http = http::serve(Arc::clone(&services), http).map_err(RunError::Http);
     let grpc = grpc::serve(Arc::clone(&services), grpc).map_err(RunError::Grpc);
     let postgres = postgres::serve(Arc::clone(&services), postgres).map(Ok);

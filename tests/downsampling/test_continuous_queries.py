@@ -19,7 +19,7 @@ HOUR, DAY = 3_600, 86_400
 # Noon of the day before yesterday.
 PAST = int(time.time()) // DAY * DAY - 2 * DAY + 12 * HOUR
 HOURLY = "SELECT mean(value) INTO year.sensors FROM sensors GROUP BY time(1h), *"
-WAIT_SECONDS = 120
+WAIT_SECONDS = 45
 
 
 def metric(url, name):
@@ -44,8 +44,8 @@ class RollupCase(unittest.TestCase):
         self.assertNotIn("error", result, statement)
         return result.get("series", [])
 
-    def write(self, lines, **parameters):
-        status, text = post(f"{self.url}/write", lines, db=self.database, precision="s", **parameters)
+    def write(self, lines, database="", **parameters):
+        status, text = post(f"{self.url}/write", lines, db=database or self.database, precision="s", **parameters)
         self.assertEqual(status, 204, text)
 
     def create(self, name, select, resample=""):
@@ -58,10 +58,10 @@ class RollupCase(unittest.TestCase):
     def rows(self, statement):
         return [row for series in self.ask(statement) for row in series["values"]]
 
-    def eventually(self, find, expected):
+    def eventually(self, find, expected, pause_seconds=0.2):
         deadline = time.monotonic() + WAIT_SECONDS
         while (found := find()) != expected and time.monotonic() < deadline:
-            time.sleep(0.2)
+            time.sleep(pause_seconds)
         self.assertEqual(found, expected)
 
     def shows(self, expected, statement="SELECT mean FROM year.sensors"):
@@ -117,7 +117,7 @@ class Rollups(RollupCase):
         ]:
             self.assertIn(reason, self.refusal(name, select))
         filled = "CREATE CONTINUOUS QUERY f ON plant BEGIN SELECT max(v) INTO f FROM m GROUP BY time(1h) fill(0) END"
-        self.assertIn("no window without rows", query(self.url, filled)["messages"][0]["text"])
+        self.assertEqual(query(self.url, filled), {"statement_id": 0})
         self.ask("DROP CONTINUOUS QUERY absent ON plant; DROP CONTINUOUS QUERY f ON nowhere")
         listed = {one["name"]: [row[0] for row in one.get("values", [])] for one in self.ask("SHOW CONTINUOUS QUERIES")}
         self.assertEqual(listed, {"empty": [], "plant": ["hourly", "f"]})
@@ -172,7 +172,7 @@ class Rollups(RollupCase):
         self.assertGreaterEqual(time.time(), soon + 1)
         self.assertEqual(self.rows("SELECT count FROM year.closed"), [])
 
-    def test_a_delete_changes_no_rollup_and_an_overwritten_one_is_repaired(self):
+    def test_a_trim_changes_no_rollup_and_an_overwritten_one_is_repaired(self):
         self.write("\n".join(f"sensors value={at} {PAST + at * HOUR // 2}" for at in range(6)))
         self.create("hourly", HOURLY)
         expected = [[PAST, 0.5], [PAST + HOUR, 2.5], [PAST + 2 * HOUR, 4.5]]

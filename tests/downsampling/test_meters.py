@@ -1,4 +1,4 @@
-"""Rollups of power and meter readings: the values of InfluxDB's continuous queries, which outlast trimmed raw rows."""
+"""Rollups of power and meter readings: the values of InfluxDB's SELECT, which outlast trimmed raw rows."""
 
 import json
 import random
@@ -16,29 +16,18 @@ pytestmark = pytest.mark.slow
 
 MIDNIGHT = PAST - 12 * HOUR
 DAILY = "SELECT sum(kwh) INTO year.meter FROM meter GROUP BY time(1d), *"
-# The clause RESAMPLE, the columns, the source with its condition, and what follows the windows.
+# The columns, the source with its condition, and what follows the windows.
 QUERIES = [
-    ("", "mean(w), last(kwh)", "m", ", * fill(linear)"),
-    ("", "max(x)", "(SELECT abs(w - 50) AS x FROM m)", ", id fill(previous)"),
-    ("", "mean(w)", "m WHERE time > now() - 10m AND id = '1'", ""),
-    ("", "integral(w) / 3600 AS wh", "m", ", *"),
-    ("", "difference(last(kwh))", "m", ", *"),
-    ("", "non_negative_derivative(max(w), 1s)", "m", ", *"),
-    ("RESAMPLE FOR 6s", "non_negative_difference(last(kwh))", "m", ", *"),
-    ("", "sum(d)", "(SELECT difference(kwh) AS d FROM m GROUP BY *)", ", *"),
-    ("", "max(w)", "/^m/", ", *"),
-    ("RESAMPLE FOR 6s", "sum(d)", "(SELECT non_negative_difference(last(kwh)) AS d FROM m GROUP BY time(2s), id)", ""),
-    ("RESAMPLE FOR 6s", "sum(d)", "(SELECT moving_average(last(kwh), 2) AS d FROM m GROUP BY time(2s), id)", ""),
-    ("RESAMPLE FOR 6s", "sum(d)", "(SELECT difference(kwh) AS d FROM m GROUP BY *)", ", *"),
-    ("", "cumulative_sum(non_negative_difference(last(kwh)))", "m", ", *"),
-    ("RESAMPLE FOR 6s", "cumulative_sum(sum(w))", "m", ", *"),
-    ("RESAMPLE FOR 4s", "integral(w)", "m", ", *"),
-    ("RESAMPLE FOR 6s", "integral(w)", "m", ", *"),
-    ("RESAMPLE EVERY 1s FOR 3s", "integral(w)", "m", ", *"),
-    ("RESAMPLE FOR 4s", "sum(e)", "(SELECT integral(w) AS e FROM m GROUP BY time(2s), id)", ""),
-    ("RESAMPLE FOR 6s", "integral(p)", "(SELECT mean(w) AS p FROM m GROUP BY time(2s), id)", ", id"),
-    ("", "difference(sum(w))", "m", ", * fill(0)"),
-    ("RESAMPLE FOR 6s", "derivative(last(kwh), 1s)", "m", ", * fill(previous)"),
+    ("mean(w), last(kwh)", "m", ", * fill(linear)"),
+    ("max(x)", "(SELECT abs(w - 50) AS x FROM m)", ", id fill(previous)"),
+    ("difference(last(kwh))", "m", ", *"),
+    ("non_negative_derivative(max(w), 1s)", "m", ", *"),
+    ("non_negative_difference(last(kwh))", "m", ", *"),
+    ("sum(d)", "(SELECT difference(kwh) AS d FROM m GROUP BY *)", ", *"),
+    ("sum(d)", "(SELECT non_negative_difference(last(kwh)) AS d FROM m GROUP BY time(1h), id)", ""),
+    ("sum(d)", "(SELECT moving_average(last(kwh), 2) AS d FROM m GROUP BY time(1h), id)", ""),
+    ("difference(sum(w))", "m", ", * fill(0)"),
+    ("derivative(last(kwh), 1s)", "m", ", * fill(previous)"),
 ]
 
 
@@ -52,29 +41,22 @@ class Meters(RollupCase):
         return [(one.get("tags"), [[round(cell, 9) for cell in row] for row in one["values"]]) for one in found]
 
     @pytest.mark.tools("influxdb")
-    def test_the_values_are_those_that_influxdb_writes(self):
+    def test_the_values_are_those_that_influxdb_selects_over_all_time(self):
         peer = self.enterContext(influx_server(Path(self.enterContext(tempfile.TemporaryDirectory()))))
         query(peer, "CREATE DATABASE plant; CREATE RETENTION POLICY year ON plant DURATION INF REPLICATION 1")
-        for number, (resample, columns, source, rest) in enumerate(QUERIES):
-            select = f"SELECT {columns} INTO year.t{number} FROM {source} GROUP BY time(2s){rest}"
-            for url in [peer, self.url]:
-                statement = f"CREATE CONTINUOUS QUERY q{number} ON plant {resample} BEGIN {select} END"
-                self.assertNotIn("error", query(url, statement), statement)
-        # InfluxDB computes only the windows that end while it runs, so all rows lie ahead.
-        start, draw, lines = (int(time.time()) + 10) // 2 * 2_000, random.Random(1), []
-        for name, sensor in [("m", 1), ("m", 2), ("more", 3)]:
-            times = [
-                at
-                for window in (0, 1, 2, 4, 5, 8)
-                for at in draw.sample(range(window * 2_000, window * 2_000 + 2_000, 250), 3)
-            ]
-            lines += [f"{name},id={sensor} w={draw.randrange(100)},kwh={at * sensor / 8} {start + at}" for at in times]
+        draw, lines, ended = random.Random(1), [], f"time < {PAST + 10 * HOUR}s"
+        for sensor in (1, 2):
+            times = [at for hour in (0, 1, 2, 4, 5, 8) for at in draw.sample(range(hour * HOUR, (hour + 1) * HOUR), 3)]
+            lines += [f"m,id={sensor} w={draw.randrange(100)},kwh={at * sensor / 8} {PAST + at}" for at in times]
         for url in [peer, self.url]:
-            self.assertEqual(post(f"{url}/write", "\n".join(lines), db="plant", precision="ms")[0], 204)
-        time.sleep(start / 1_000 + 26 - time.time())
-        for number, (_, columns, *_) in enumerate(QUERIES):
+            self.assertEqual(post(f"{url}/write", "\n".join(lines), db="plant", precision="s")[0], 204)
+        for number, (columns, source, rest) in enumerate(QUERIES):
+            select = f"SELECT {columns} INTO year.t{number} FROM {source} {{}} GROUP BY time(1h){rest}"
+            self.create(f"q{number}", select.format(""))
+            self.assertNotIn("error", query(peer, select.format(f"WHERE {ended}"), db="plant"))
+        for number, (columns, *_) in enumerate(QUERIES):
             with self.subTest(columns):
-                statement = f"SELECT * FROM year.t{number} GROUP BY *"
+                statement = f"SELECT * FROM year.t{number} WHERE {ended} GROUP BY *"
                 expected = self.rounded(peer, statement)
                 self.assertTrue(expected)
                 self.eventually(lambda statement=statement: self.rounded(self.url, statement), expected)
@@ -91,10 +73,7 @@ class Meters(RollupCase):
         self.write("\n".join(f"meter,id={n} kwh={n * hour} {PAST + hour * HOUR}" for hour in range(3) for n in (1, 9)))
         steps = "SELECT difference(last(kwh)) AS d FROM meter GROUP BY time(1h), id"
         select = f"SELECT sum(d) INTO year.total FROM ({steps}) GROUP BY time(1h)"
-        starved = query(self.url, f"CREATE CONTINUOUS QUERY total ON plant BEGIN {select} END")
-        self.assertIn("add RESAMPLE FOR", starved["messages"][0]["text"])
-        self.ask("DROP CONTINUOUS QUERY total ON plant")
-        self.create("total", select, "RESAMPLE FOR 3h")
+        self.create("total", select)
         self.shows([[PAST + HOUR, 10], [PAST + 2 * HOUR, 10]], "SELECT sum FROM year.total")
         self.settle()
         self.write(f"meter,id=9 kwh=12 {PAST + HOUR + 60}")
@@ -139,44 +118,43 @@ class Meters(RollupCase):
             "ranged": ("/api/v2/delete", json.dumps(ranged), {"bucket": "plant/autogen"}),
             "retired": ("/query", "", {"q": "DROP SERIES FROM retired WHERE id = 'b'"}),
             "listed": ("/query", "", {"q": "DELETE FROM autogen.listed WHERE id = 'b' OR id = 'c.d'"}),
+            "several": (
+                "/query",
+                "",
+                {"q": f"DELETE FROM autogen.several WHERE id =~ /^[ab]$/ AND time > 1s AND time < {evening}s"},
+            ),
             "mixed": (
                 "/query",
                 "",
                 {"q": f"DELETE FROM autogen.mixed WHERE time >= {MIDNIGHT}s AND time < {evening}s"},
             ),
             "sql": ("/api/v3/query_sql", "", {"q": f"DELETE FROM sql WHERE time > '2020-01-01' AND time < '{stop}'"}),
-            "part": ("/query", "", {"q": "DROP MEASUREMENT part_b"}),
+            "part": ("/query", "", {"q": "DROP MEASUREMENT part", "rp": "autogen"}),
         }
-        series = [f"{name},id={sensor}" for name in trims if name != "part" for sensor in "ab"]
-        series += ["part_a,id=a", "part_b,id=b", "middle,id=a", "middle,id=b"]
+        series = [f"{name},id={sensor}" for name in [*trims, "middle"] for sensor in "ab"]
         self.write("\n".join(f"{one} kwh=1 {MIDNIGHT + hour * HOUR}" for one in series for hour in range(24)))
         # One series of this measurement has an older row.
         self.write(f"mixed,id=a kwh=1 {MIDNIGHT - 9 * DAY}")
+        self.ask("CREATE RETENTION POLICY other ON plant DURATION INF REPLICATION 1")
+        self.write(f"part,id=c kwh=1 {MIDNIGHT}", rp="other")
         for name in [*trims, "middle"]:
-            source = "(SELECT kwh FROM /^part_/)" if name == "part" else name
+            source = "autogen.part, other.part" if name == "part" else name
             self.create(f"q_{name}", f"SELECT sum(kwh) INTO year.total_{name} FROM {source} GROUP BY time(1d)")
         totals = f"SELECT sum FROM year./^total_/ WHERE time = {MIDNIGHT}s"
-        self.eventually(lambda: len(self.rows(totals)), 7)
+        self.eventually(lambda: len(self.rows(totals)), 8)
         before = self.ask(totals)
         self.settle()
         for path, body, parameters in trims.values():
             status, text = post(self.url + path, body, **(parameters if body else parameters | {"db": "plant"}))
             self.assertTrue(status < 300 and "error" not in text, text)
-        for late in ["room", *(name for name in trims if name != "part"), "part_a"]:
+        for late in ["room", *trims]:
             self.write(f"{late},id=a kwh=1 {MIDNIGHT + 20 * HOUR + 1}")
         self.settle()
         self.assertEqual(self.ask(totals), before)
 
-        # A delete in the middle is no trim. It shows with the next row of its own measurement.
+        # A delete in the middle is not a trim.
         self.ask(f"DELETE FROM autogen.middle WHERE time > {MIDNIGHT}s AND time < {evening}s")
-        # The second time, the router sends these series by number, in a table that their measurements share.
-        for second in range(2):
-            self.write("\n".join(f"{name},id={n} kwh=1 {MIDNIGHT + second}" for name in "xy" for n in range(9)))
-        self.write(f"x kwh=1 {MIDNIGHT}", rp="year")
-        self.settle()
-        self.assertEqual(self.ask(totals), before)
-        self.write(f"middle,id=a kwh=1 {MIDNIGHT + 1}")
-        self.shows([[MIDNIGHT, 15]], "SELECT sum FROM year.total_middle")
+        self.shows([[MIDNIGHT, 14]], "SELECT sum FROM year.total_middle")
         # A retired sensor has no part in other days.
         for name in ["retired", "listed"]:
             self.write(f"{name},id=a kwh=3 {MIDNIGHT - DAY}")

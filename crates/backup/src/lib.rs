@@ -13,6 +13,7 @@ mod recover;
 mod replication; // waits for the replicas of new groups
 mod restore;
 mod session; // calls to the router
+mod upgrade; // the continuous queries that an upgrade affects
 mod upload; // sends files of an archive to a node
 
 pub use cold::{ColdReport, adopt_cold_store, prepare_cold_store, repair_cold, set_cold_after, sync_cold, verify_cold};
@@ -21,3 +22,4 @@ pub use follow::{FollowOptions, follow};
 pub use recover::{RecoveryReport, recover};
 pub use restore::{DatabaseChoice, RestoreOptions, UndoOptions, UndoReport, restore, undo};
 pub use session::{AdminSession, Progress, Step};
+pub use upgrade::continuous_notices;

@@ -1,32 +1,42 @@
-//! Continuous queries: statements whose every window depends on its own rows and those of a few windows around it, so
-//! that any range of windows can be computed at any time. Knows no schedule: the router decides which windows are due.
+//! Continuous queries: statements of which any range of windows can be computed at any time, with the values that
+//! these have over all time. Knows no schedule: the router decides which windows are due.
 
-mod check; // refuses what cannot be computed window by window
+mod check; // refuses what cannot be kept equal to its SELECT
+mod deletes; // refuses deletes that take a rollup with its source
+mod neighbours; // the values around a range
 mod overlap; // refuses cycles, and two queries for one point
+mod refresh; // brings windows up to date
+mod removal; // takes stale values out of a rollup
+mod steps; // the functions that depend on other windows
 mod trims; // the points of the target that a delete of old rows affects
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
 
-use meridian_language::{Catalogue, Fault, Name, QueryHandle, QueryRun, Result, Scalar, Windows};
+use meridian_language::{Catalogue, Fault, FoundRow, Name, QueryHandle, QueryRun, Result, Scalar, Windows};
 use meridian_types::limits::CONTINUOUS_QUERY_BYTES_MAX;
 use meridian_types::{Access, ContinuousDefinition, Failure, TimeRange, Timestamp};
 
-use self::check::WindowInputs;
+pub use self::deletes::{DeletedMeasurement, check_delete};
 use self::overlap::FieldNames;
+pub use self::refresh::{Refreshed, SourceDelete};
+pub use self::removal::Removal;
+use self::steps::{StepFinder, SteppedSelect};
 pub use self::trims::SeriesStarts;
+use crate::cover::Cover;
 use crate::frame::nominal_nanos;
 use crate::parse::parse;
 use crate::policies::locate;
 use crate::run::start_statement;
 use crate::select::Context;
 use crate::syntax::{
-    ColumnKind, Comparison, ContinuousStatement, Dimension, Expression, Field, Fill, Names, Operator, Select, Source,
-    Statement,
+    ColumnKind, ContinuousStatement, Dimension, Expression, Field, Fill, MeasurementSource, Names, Operator, Select,
+    Source, Statement, WantedValues,
 };
 use crate::times::{self, Times};
 
-/// A continuous query that is valid by itself.
+/// A continuous query as the catalogue has it. One of an earlier release may fail its [check](Self::check).
 #[derive(Clone, Debug)]
 pub struct ContinuousQuery {
     definition: ContinuousDefinition,
@@ -34,30 +44,58 @@ pub struct ContinuousQuery {
     windows: Windows,
     /// The fields that it may write.
     fields: Vec<FieldNames>,
-    inputs: WindowInputs,
-    /// The WHERE clause, without its conditions on time.
+    /// Its `SELECT` as it runs. It has no steps if it is rejected.
+    stepped: Arc<SteppedSelect>,
+    /// The reason why it must not run.
+    rejection: Option<Failure>,
+    /// The range of the WHERE clause.
+    times: Times,
+    /// The rest of the WHERE clause.
     condition: Option<Expression>,
     /// The tags by whose values alone its points differ from those of another query.
     separating_tags: BTreeSet<Name>,
 }
 
-/// A run of a continuous query on a range of time. Its answer is JSON, with one row at most.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ContinuousTask {
-    /// Finds the last row of the sources. Its time is the first column, in nanoseconds.
-    FindLastRow(TimeRange),
-    /// Computes these whole windows, and writes the values that differ from the target. Answers as `INTO` does.
-    Refresh(TimeRange),
-    /// Finds the first row of each series of the sources.
-    FindFirstRows,
-    /// Computes like `Refresh`, but writes nothing. Finds the rows that would replace a value by another.
-    Compare(TimeRange),
+/// Work on the windows of a query, which takes several statements.
+#[derive(Clone, Copy, Debug)]
+pub struct ContinuousRun<'a> {
+    /// The query, which has passed its check.
+    pub query: &'a ContinuousQuery,
+    /// Runs the statements.
+    pub runner: &'a dyn TaskRunner,
+}
+
+/// One statement of a [`ContinuousRun`].
+#[derive(Clone, Debug)]
+pub struct ContinuousTask(Statement);
+
+/// The outcome of a task, as its [`QueryRun`] tells it.
+#[derive(Default, Debug)]
+pub struct TaskOutcome {
+    /// The rows that it has found.
+    pub found: Vec<FoundRow>,
+    /// Number of rows that it has written.
+    pub rows_written: u64,
+}
+
+/// A result that is still to come.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
+
+/// The way to the stored rows.
+pub trait TaskRunner: std::fmt::Debug + Sync {
+    /// [Starts](ContinuousQuery::start) a task, and runs it to its end.
+    fn run(&self, task: ContinuousTask) -> Pending<'_, TaskOutcome>;
 }
 
 impl ContinuousQuery {
     /// Reads the statement of a [`ContinuousDefinition`].
     pub fn parse(text: &str) -> Result<Self, Failure> {
         Self::read(text).map_err(|fault| fault.in_text(text))
+    }
+
+    /// Fails if its rollup could not be kept equal to its `SELECT`.
+    pub fn check(&self) -> Result<(), Failure> {
+        self.rejection.clone().map_or(Ok(()), Err)
     }
 
     /// Checks a statement of a client, and gives each of its measurements a database and a retention policy.
@@ -77,7 +115,9 @@ impl ContinuousQuery {
             return Err(Fault::limit(format!("the continuous query has {bytes} bytes, over the limit of {limit}")));
         }
         // A place would be one in the printed text, which the client has not seen.
-        Self::read(&text).map_err(|fault| Fault { at: None, ..fault })
+        let query = Self::read(&text).map_err(|fault| Fault { at: None, ..fault })?;
+        query.check().map_err(|failure| Fault::with_code(failure.code, &failure.message))?;
+        Ok(query)
     }
 
     fn read(text: &str) -> Result<Self> {
@@ -85,15 +125,24 @@ impl ContinuousQuery {
         else {
             return Err(Fault::new("expected CREATE CONTINUOUS QUERY"));
         };
-        let (windows, inputs) = check::statement(&statement)?;
+        let windows = check::windows(&statement.select)?;
+        let (times, condition) = split_time(&statement.select)?;
+        let mut select = statement.select.clone();
+        // As in `SELECT … INTO`, not even a count of 0 is written.
+        if select.fill == Fill::Null {
+            select.fill = Fill::None;
+        }
+        let stepped = check::statement(&statement).and_then(|()| StepFinder::new(&windows, times).find(select.clone()));
         let (database, name) = (statement.database.to_string(), statement.name.to_string());
         Ok(Self {
             definition: ContinuousDefinition { database, name, statement: text.to_owned() },
             fields: FieldNames::of(&statement.select)?,
-            condition: split_time(&statement.select)?.1,
+            rejection: stepped.as_ref().err().map(|fault| Fault { at: None, ..fault.clone() }.in_text(text)),
+            stepped: Arc::new(stepped.unwrap_or(SteppedSelect { select, steps: Vec::new() })),
+            times,
+            condition,
             statement: *statement,
             windows,
-            inputs,
             separating_tags: BTreeSet::new(),
         })
     }
@@ -139,24 +188,40 @@ impl ContinuousQuery {
         [start, self.windows.next(start)].map(|nanos| Timestamp::default().saturating_add(nanos)).into()
     }
 
-    /// Returns the number of earlier windows on whose rows a window depends.
+    /// Returns the number of whole earlier windows whose rows a window needs, unless there is a gap.
     pub fn look_back_windows(&self) -> usize {
-        self.inputs.look_back
+        self.stepped.windows_back(&|kind| !kind.is_counted && !kind.is_fill)
     }
 
-    /// Returns the end of the last window that depends on the rows before `end`, which is the border of a window.
-    pub fn dependents_end(&self, end: Timestamp) -> Timestamp {
-        (0..self.inputs.look_back).fold(end, |end, _| self.window_around(end).1)
+    /// Returns the border that is so many windows behind another.
+    pub fn windows_behind(&self, border: Timestamp, count: usize) -> Timestamp {
+        (0..count).fold(border, |border, _| self.window_around(border).1)
     }
 
-    /// Returns the start of the first window that depends on the rows from `start` on, which is the border of a window.
-    pub fn dependents_start(&self, start: Timestamp) -> Timestamp {
-        (0..self.inputs.reach.ahead).fold(start, |start, _| self.window_around(start.saturating_add(-1)).0)
+    /// True if a window may depend on the rows of others.
+    pub fn looks_around(&self) -> bool {
+        !self.stepped.steps.is_empty()
     }
 
-    /// True if a run must cover a single window, because its values would otherwise depend on the range.
-    pub fn needs_single_windows(&self) -> bool {
-        self.inputs.needs_single_windows
+    /// True if a window may depend on later rows.
+    pub fn looks_ahead(&self) -> bool {
+        self.stepped.has_step(&|kind| kind.ahead > 0)
+    }
+
+    /// True if a new field of a source may give all windows a value, since a number fills the columns that a row lacks.
+    pub fn fills_columns(&self) -> bool {
+        fills_columns(&self.statement.select)
+    }
+
+    /// Returns the reason why releases before 0.6 may have stored other values than its `SELECT` has.
+    pub fn corrected_in_0_6(&self) -> Option<&'static str> {
+        if self.stepped.fills() {
+            Some("fill() also gives values to the windows without rows")
+        } else if self.looks_around() {
+            Some("its functions take the rows around each window, across gaps of any length")
+        } else {
+            (self.times != Times::default()).then_some("its condition on time takes effect")
+        }
     }
 
     /// Returns the time of `RESAMPLE EVERY`.
@@ -165,53 +230,14 @@ impl ContinuousQuery {
     }
 
     /// Returns what its creator should know.
-    pub(super) fn warnings(&self) -> Vec<&'static str> {
-        let select = &self.statement.select;
-        let numbers = "a continuous query writes no window without rows, so fill() only fills the missing columns of \
-                       the others: use fill() when you read the rollup";
-        let neighbours = "a continuous query writes no window without rows, so fill(previous) and fill(linear) have no \
-                          effect: use them when you read the rollup";
-        let times = "a continuous query covers all time, window by window, so the condition on time has no effect";
-        let joined = "if several measurements have a value for the same point, that of the last name is written: write \
-                      INTO policy.:MEASUREMENT to keep all";
-        let starved = "a function in the subquery needs earlier windows than a run reads, so its column can never get \
-                       a value: add RESAMPLE FOR, long enough for a window and all those that it needs";
-        let isolated = "a function in the subquery sees only the rows of one window, so it misses each step between \
-                        two windows, and a window with a single row writes nothing: give it last(FIELD) with GROUP BY \
-                        time(…), and add RESAMPLE FOR";
-        let cumulative = "cumulative_sum() begins anew in each window of a continuous query, so it has no effect: \
-                          apply it when you read the rollup";
-        let inner_fill = "fill() in a subquery takes no value from an earlier window of the continuous query, and a \
-                          window without rows is not written: store the subquery's rows, and fill when you read them";
-        let unknown = "the subquery has no column of the names that are read from it, so the query can never write: \
-                       name its columns by AS";
-        let runs = "with a RESAMPLE EVERY longer than the windows, InfluxDB's integrals and differences depend on \
-                    where its runs begin. Here all windows are computed alike, so some values differ from InfluxDB's";
-        let WindowInputs { starves_subquery, subqueries, has_cumulative_sum, steps_over_fill, .. } = self.inputs;
-        let warnings = [
-            (starves_subquery, starved),
-            (subqueries.step_by_rows, isolated),
-            (subqueries.fill, inner_fill),
-            (subqueries.lack_columns, unknown),
-            (self.inputs.depends_on_runs, runs),
-            (has_cumulative_sum, cumulative),
-            (!steps_over_fill && matches!(select.fill, Fill::Number(_)), numbers),
-            (!steps_over_fill && matches!(select.fill, Fill::Previous | Fill::Linear), neighbours),
-            (split_time(select).is_ok_and(|(times, _)| times != Times::default()), times),
-            (self.joins_measurements(), joined),
-        ];
-        warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+    pub(super) fn warning(&self) -> Option<&'static str> {
+        check::lacks_columns(&self.statement.select).then_some(
+            "the subquery has no column of the names that are read from it, so the query can never write: name its \
+             columns by AS",
+        )
     }
 
-    /// True if it may write several measurements into one.
-    fn joins_measurements(&self) -> bool {
-        let sources = self.statement.select.measurements().into_iter();
-        let names: BTreeSet<Option<&Name>> =
-            sources.map(|source| if let Names::One(name) = &source.name { Some(name) } else { None }).collect();
-        self.statement.target.measurement.is_some() && (names.len() > 1 || names.contains(&None))
-    }
-
-    /// Starts a run, which begins at `now`.
+    /// Starts a task, which begins at `now`.
     pub fn start(
         &self,
         task: ContinuousTask,
@@ -219,53 +245,76 @@ impl ContinuousQuery {
         now: Timestamp,
         handle: QueryHandle,
     ) -> Box<dyn QueryRun> {
-        let statement = match task {
-            ContinuousTask::FindLastRow(range) => self.find_row(range, true),
-            ContinuousTask::FindFirstRows => self.find_row(TimeRange::ALL, false),
-            ContinuousTask::Refresh(range) => self.compute(range, false),
-            ContinuousTask::Compare(range) => self.compute(range, true),
-        };
-        start_statement(&self.definition.statement, statement, catalogue, now, handle)
+        start_statement(&self.definition.statement, task.0, catalogue, now, handle)
     }
 
-    fn find_row(&self, range: TimeRange, is_last: bool) -> Statement {
-        let whole = &self.statement.select;
-        Statement::Find(Box::new(Select {
+    /// Returns the windows of a range that its condition on time leaves.
+    fn written(&self, range: TimeRange) -> Option<TimeRange> {
+        let times = self.times.within(range.into()).range().ok()?;
+        TimeRange::new(self.window_around(times.start()).0, self.window_around(times.end().saturating_add(-1)).1).ok()
+    }
+
+    /// Returns the windows before the start of its condition that transformations may read for their first values.
+    fn read_before_start(&self) -> Option<TimeRange> {
+        let start = self.written(TimeRange::ALL).filter(|_| self.times.start.is_some())?.start();
+        let before = |start: Timestamp, _| self.window_around(start.saturating_add(-1)).0;
+        TimeRange::new((0..=self.stepped.depth()).fold(start, before), self.window_around(start).1).ok()
+    }
+
+    /// Returns the part of a range whose rows it may read.
+    fn readable(&self, range: TimeRange) -> Option<TimeRange> {
+        let start = self.read_before_start().map(|early| early.start().nanos());
+        Times { start, ..self.times }.within(range.into()).range().ok()
+    }
+
+    fn sources(&self) -> Vec<MeasurementSource> {
+        self.statement.select.measurements().into_iter().cloned().collect()
+    }
+
+    /// Returns the measurements that it may write, as sources.
+    fn targets(&self) -> Vec<MeasurementSource> {
+        let target = &self.statement.target;
+        let source =
+            |name: Names| MeasurementSource { database: target.database.clone(), policy: target.policy.clone(), name };
+        self.written_measurements().into_iter().map(source).collect()
+    }
+
+    /// Returns a `SELECT` of the first or the last row of each series.
+    fn edge_rows(&self, sources: Vec<MeasurementSource>, is_last: bool) -> Select {
+        Select {
             fields: vec![Field { expression: Expression::All(Some(ColumnKind::Fields)), alias: None }],
-            sources: whole.measurements().into_iter().cloned().map(Source::MeasurementSource).collect(),
-            condition: Some(within(range, None)),
+            sources: sources.into_iter().map(Source::MeasurementSource).collect(),
+            condition: None,
             every: None,
-            dimensions: if is_last { Vec::new() } else { vec![Dimension::All] },
+            dimensions: vec![Dimension::All],
             fill: Fill::None,
             descending: Some(is_last),
             limit: 1,
-            ..whole.clone()
-        }))
+            ..self.statement.select.clone()
+        }
+    }
+}
+
+impl ContinuousRun<'_> {
+    /// Returns the rows of a `SELECT`, with up to `count_max` values in each column of a series.
+    async fn find(self, select: &Select, cover: Cover, count_max: usize) -> Result<Vec<FoundRow>, Failure> {
+        self.find_wanted(select, cover, WantedValues { range: None, count_max }).await
     }
 
-    fn compute(&self, range: TimeRange, is_dry_run: bool) -> Statement {
-        let whole = &self.statement.select;
-        // A transformation reads the first window before the range by itself.
-        let before = |start: Timestamp, _| self.window_around(start.saturating_add(-1)).0;
-        let WindowInputs { look_back, subquery_look_back, reach, steps_over_fill, .. } = self.inputs;
-        let start = (0..look_back.saturating_sub(1).max(subquery_look_back)).fold(range.start(), before);
-        let end = (0..reach.ahead).fold(range.end(), |end, _| self.window_around(end).1);
-        let keeps_fill = steps_over_fill || matches!(whole.fill, Fill::Number(_));
-        let select = Box::new(Select {
-            condition: Some(within(TimeRange::new(start, end).unwrap_or(range), self.condition.clone())),
-            fill: if keeps_fill { whole.fill.clone() } else { Fill::None },
-            // A run of a single window has fixed inputs anyway.
-            reach: (!steps_over_fill).then_some(reach),
-            ..whole.clone()
-        });
-        let compared = Some(Comparison { range, joins_measurements: self.joins_measurements(), is_dry_run });
-        Statement::Into { select, target: self.statement.target.clone(), compared }
+    async fn find_wanted(self, select: &Select, cover: Cover, wanted: WantedValues) -> Result<Vec<FoundRow>, Failure> {
+        let select = Box::new(Select { cover: Some(cover.into()), ..select.clone() });
+        Ok(self.runner.run(ContinuousTask(Statement::Find { select, wanted })).await?.found)
     }
 }
 
 /// Returns the range of the condition, and the rest of it. Relative times count from 1970.
 fn split_time(select: &Select) -> Result<(Times, Option<Expression>)> {
     select.condition.clone().map_or(Ok((Times::default(), None)), |condition| times::split(condition, 0, &select.zone))
+}
+
+fn fills_columns(select: &Select) -> bool {
+    matches!(select.fill, Fill::Number(_)) && check::has_several_outputs(select)
+        || select.sources.iter().any(|source| matches!(source, Source::Select(inner) if fills_columns(inner)))
 }
 
 fn qualify_sources(context: &Context, own: &str, select: &mut Select) -> Result<()> {
@@ -297,12 +346,13 @@ fn policy_of<'a>(database: &'a Option<Name>, policy: &'a Option<Name>) -> (&'a s
 }
 
 /// Returns a condition that also limits time to a range.
-fn within(range: TimeRange, condition: Option<Expression>) -> Expression {
-    let [start, end] = [(Operator::Ge, range.start()), (Operator::Lt, range.end())].map(|(operator, time)| {
-        let bound = Expression::Literal(Scalar::Int(time.nanos()));
-        Expression::Binary(Box::new(Expression::Column("time".into(), None)), vec![(operator, bound)])
-    });
-    Expression::Binary(Box::new(start), [end].into_iter().chain(condition).map(|part| (Operator::And, part)).collect())
+fn within(times: Times, condition: Option<Expression>) -> Option<Expression> {
+    let bounds =
+        [(Operator::Ge, times.start), (Operator::Lt, times.end)].into_iter().filter_map(|(operator, nanos)| {
+            let bound = Expression::Literal(Scalar::Int(nanos?));
+            Some(Expression::Binary(Box::new(Expression::Column("time".into(), None)), vec![(operator, bound)]))
+        });
+    bounds.chain(condition).reduce(|first, other| Expression::Binary(Box::new(first), vec![(Operator::And, other)]))
 }
 
 #[cfg(test)]

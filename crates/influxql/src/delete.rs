@@ -16,6 +16,7 @@ use meridian_types::metrics::NAME_TAG;
 use self::clauses::{Clause, TagTest, clauses};
 use self::metric_group::MetricGroup;
 use crate::condition::{self, MEASUREMENT_NAME};
+use crate::continuous::{DeletedMeasurement, check_delete};
 use crate::policies::{PolicyScope, measurements_in};
 use crate::select::Context;
 use crate::source::{Measurement, failed};
@@ -53,6 +54,7 @@ impl DeletePlanner {
     pub(super) fn new(context: &Context, sources: &[MeasurementSource], condition: Option<Expression>) -> Result<Self> {
         let mut budget = context.budget.clone();
         let measurements = measurements_in(context, None, sources, PolicyScope::Delete, &mut budget)?;
+        check_rollups(context, sources)?;
         if condition.as_ref().is_some_and(times::is_under_or) {
             return Err(Fault::new("a delete takes no condition on time under OR: send one statement for each range"));
         }
@@ -212,6 +214,23 @@ impl DeleteTarget {
         });
         lists.map(|list| Matcher::among(&test.tag, list).map_err(failed)).collect()
     }
+}
+
+/// Refuses a delete whose sources without a policy cover both the source of a continuous query and its rollup.
+pub(super) fn check_rollups(context: &Context, sources: &[MeasurementSource]) -> Result<()> {
+    let queries = context.catalogue.continuous_queries();
+    let lacks_policy = |source: &&MeasurementSource| {
+        source.policy.is_none()
+            && (context.policy.is_empty() || source.database.iter().any(|name| *name != context.database))
+    };
+    let open = Vec::from_iter(sources.iter().filter(lacks_policy).cloned());
+    if queries.is_empty() || open.is_empty() && (!sources.is_empty() || !context.policy.is_empty()) {
+        return Ok(());
+    }
+    let covered = measurements_in(context, None, &open, PolicyScope::Delete, &mut context.budget.clone())?;
+    let deleted = covered.iter().map(|one| DeletedMeasurement { stored_as: &one.database, name: &one.name });
+    check_delete(&queries, &context.catalogue.policies(), &Vec::from_iter(deleted))
+        .map_err(|failure| Fault::with_code(failure.code, &failure.message))
 }
 
 fn text_bytes(text: &str) -> usize {

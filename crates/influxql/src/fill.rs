@@ -13,7 +13,7 @@ use crate::syntax::Fill;
 use crate::times::Times;
 
 /// Limit on the windows of one group that are filled.
-const WINDOWS_MAX: u64 = 1_000_000;
+pub(super) const WINDOWS_MAX: u64 = 1_000_000;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl CallResults {
     pub(super) fn new(call: &Call, frame: &TimeFrame) -> Self {
         Self {
             function: call.function,
-            times: frame.with_ahead(call.ahead),
+            times: frame.with_ahead(call.ahead).within(Times { start: None, ..frame.filled() }),
             waiting: VecDeque::new(),
             bytes: 0,
             kind: None,
@@ -54,9 +54,9 @@ impl CallResults {
             && frame.fills_windows
             && self.function.is_filled()
         {
-            let start = self.times.start.unwrap_or(point.time);
-            check_window_count(windows, start, end)?;
-            if self.kind.is_none() {
+            let start = self.times.start.unwrap_or(point.time).max(frame.filled().start.unwrap_or(i64::MIN));
+            check_window_count(windows, start.min(end), end)?;
+            if self.kind.is_none() && (start < end || frame.cover.is_none()) {
                 self.next_window = Some(windows.start_of(if frame.descending { end.saturating_sub(1) } else { start }));
             }
         }

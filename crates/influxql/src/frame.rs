@@ -1,8 +1,11 @@
 //! The range, the windows and the order of time of a `SELECT`.
 
+use std::sync::Arc;
+
 use meridian_language::{Result, Span, Windows};
 
-use crate::syntax::{Fill, Select, WindowReach};
+use crate::cover::Cover;
+use crate::syntax::{Fill, Select};
 use crate::times::Times;
 
 const MONTH_NANOS: i64 = 30 * 86_400 * 1_000_000_000;
@@ -17,37 +20,27 @@ pub(super) struct TimeFrame {
     /// True if windows without rows get values.
     pub(super) fills_windows: bool,
     pub(super) descending: bool,
-    /// See [`Select::reach`].
-    pub(super) reach: Option<WindowReach>,
+    /// See [`Select::cover`].
+    pub(super) cover: Option<Arc<Cover>>,
 }
 
 impl TimeFrame {
     pub(super) fn new(select: &Select, mut times: Times, now: i64) -> Result<Self> {
         let windows = select.every.map(|(every, offset)| Windows::new(every, offset, select.zone.clone()));
-        if windows.is_some() {
+        let (fill, cover) = (select.fill.clone(), select.cover.clone());
+        if let Some(cover) = &cover {
+            times = times.within(Times { start: None, ..cover.range().into() });
+        } else if windows.is_some() {
             times.end.get_or_insert(now.saturating_add(1));
         }
         let descending = select.descending == Some(true);
-        let (fill, reach) = (select.fill.clone(), select.reach);
-        let fills_windows = fill != Fill::None && reach.is_none();
-        Ok(Self { times, windows: windows.transpose()?, fill, fills_windows, descending, reach })
+        let fills_windows = fill != Fill::None && cover.as_ref().is_none_or(|cover| cover.filled.is_some());
+        Ok(Self { times, windows: windows.transpose()?, fill, fills_windows, descending, cover })
     }
 
-    /// True if a transformation must not step from the window that starts at `before` to the one at `time`.
-    pub(super) fn is_too_far(&self, before: i64, time: i64) -> bool {
-        self.are_further_apart(before, time, self.reach.map(|reach| reach.back))
-    }
-
-    /// True if an integral must not draw a line from the window that starts at `before` to the one at `time`.
-    pub(super) fn is_too_far_ahead(&self, before: i64, time: i64) -> bool {
-        self.are_further_apart(before, time, self.reach.map(|reach| reach.ahead))
-    }
-
-    fn are_further_apart(&self, before: i64, time: i64, count_max: Option<usize>) -> bool {
-        let (Some(windows), Some(count_max)) = (&self.windows, count_max) else { return false };
-        // Rounded, because days and months differ in length.
-        let length = nominal_nanos(windows.every).unsigned_abs();
-        time.abs_diff(before).saturating_add(length / 2) / length > count_max as u64
+    /// Returns the range outside of which no window is filled.
+    pub(super) fn filled(&self) -> Times {
+        self.cover.as_ref().and_then(|cover| cover.filled).map(Times::from).unwrap_or_default()
     }
 
     /// Returns the range with the windows that a transformation needs before its first value. These come last in time

@@ -1,17 +1,15 @@
 //! Turns the answer of `SELECT … INTO` into rows to write, a bounded batch at a time. The tags of `GROUP BY` stay
 //! tags, and the columns become fields.
 
-mod joined; // several measurements as one
 mod stored; // the rows that the target has already
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_language::{Fault, FoundRow, Kind, Name, OutputBatches, OutputRow, Result, RunRequest, Scalar};
 use meridian_types::{Access, Value};
 
-use self::joined::JoinedMeasurements;
-use self::stored::StoredRows;
+use self::stored::{ComparedTarget, RowPlace};
 use crate::functions::Function;
 use crate::node::{Node, Operand};
 use crate::policies::locate;
@@ -41,11 +39,8 @@ pub(super) struct IntoRun {
     columns: Columns,
     /// A part with rows left, and the first of these.
     rest: Option<(SeriesPart, usize)>,
-    stored: Option<StoredRows>,
-    joined: Option<JoinedMeasurements>,
+    compared: Option<ComparedTarget>,
     batches: OutputBatches,
-    /// The rows that a dry run would have written.
-    differing: Vec<FoundRow>,
 }
 
 /// The meaning of the columns of the answer.
@@ -74,17 +69,18 @@ impl Destination {
 }
 
 impl IntoRun {
-    pub(super) fn new(select: SelectStream, destination: Destination) -> Result<Self> {
-        let joins = destination.compared.is_some_and(|compared| compared.joins_measurements);
+    /// `sources` are the names that the series of the answer can have.
+    pub(super) fn new(select: SelectStream, mut destination: Destination, sources: BTreeSet<Name>) -> Result<Self> {
+        let Destination { stored_as, measurement, compared, .. } = &mut destination;
+        let target =
+            |comparison| ComparedTarget::new(&select.plan, comparison, stored_as, measurement.clone(), sources);
         Ok(Self {
             columns: Columns::of(&select.plan.prepared)?,
-            joined: joins.then(|| JoinedMeasurements::new(&select.plan)),
+            compared: compared.take().map(target),
             select: Some(select),
             destination,
             rest: None,
-            stored: None,
             batches: OutputBatches::default(),
-            differing: Vec::new(),
         })
     }
 
@@ -95,56 +91,39 @@ impl IntoRun {
 
     /// Computes until the batch is full or the answer has ended. Returns a scan if it needs rows before that.
     fn fill_batch(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Option<RunRequest>> {
-        let compared = self.destination.compared;
-        while let Some(select) = self.select.as_mut().filter(|_| !self.batches.is_full()) {
+        while !self.batches.is_full() {
+            let Some(select) = &mut self.select else {
+                let Some(compared) = &mut self.compared else { break };
+                return Ok(compared.seek(None, arrived)?.map(RunRequest::Rows));
+            };
             let Some((part, row)) = self.rest.as_mut().filter(|(part, row)| *row < part.len()) else {
-                let pulled = match &mut self.joined {
-                    Some(joined) => joined.pull(select, arrived)?,
-                    None => select.pull(arrived)?,
-                };
-                match pulled {
-                    Pulled::Part(part) => self.begin_part(part)?,
+                match select.pull(arrived)? {
+                    Pulled::Part(part) => self.rest = Some((part, 0)),
                     Pulled::Scan(leaf) => return Ok(Some(RunRequest::Rows(leaf))),
-                    Pulled::End => (self.select, self.stored) = (None, None),
+                    Pulled::End => self.select = None,
                 }
                 continue;
             };
             let time = part.times[*row];
-            if let Some(leaf) = self.stored.as_mut().and_then(|stored| stored.seek(&part.key, time, arrived)) {
-                return Ok(Some(RunRequest::Rows(leaf)));
-            }
             let mut fields = self.columns.fields_of(part.row(*row));
-            fields.retain(|(name, value)| {
-                let is_same = self.stored.as_ref().and_then(|stored| stored.equals(name, value));
-                compared.is_none_or(|compared| {
-                    (compared.range.start().nanos()..compared.range.end().nanos()).contains(&time)
-                        && is_same.map_or(!compared.is_dry_run, |is_same| !is_same)
-                })
-            });
+            match &mut self.compared {
+                Some(compared) if compared.covers(time) => {
+                    if let Some(leaf) = compared.seek(Some(RowPlace { key: &part.key, time }), arrived)? {
+                        return Ok(Some(RunRequest::Rows(leaf)));
+                    }
+                    compared.keep_differing(&mut fields)?;
+                }
+                Some(_) => fields.clear(),
+                None => {}
+            }
             if !fields.is_empty() {
                 let tags = self.columns.tags_of(&select.plan.dimensions, part, *row);
-                if compared.is_some_and(|compared| compared.is_dry_run) {
-                    self.differing.push(FoundRow::new(tags, time));
-                } else {
-                    let measurement = Arc::clone(self.destination.measurement_of(part));
-                    self.batches.push(OutputRow { measurement, tags, time, fields });
-                }
+                let measurement = Arc::clone(self.destination.measurement_of(part));
+                self.batches.push(OutputRow { measurement, tags, time, fields });
             }
             *row += 1;
         }
         Ok(None)
-    }
-
-    fn begin_part(&mut self, part: SeriesPart) -> Result<()> {
-        let is_new_source = self.rest.as_ref().is_none_or(|(before, _)| before.key.name != part.key.name);
-        if let (Some(Comparison { range, .. }), Some(select), true) =
-            (self.destination.compared, &self.select, is_new_source)
-        {
-            let measurement = self.destination.measurement_of(&part);
-            self.stored = StoredRows::new(&select.plan, &self.destination.stored_as, measurement, range)?;
-        }
-        self.rest = Some((part, 0));
-        Ok(())
     }
 
     /// Notes rows of the last batch that were not stored. The statement goes on, and fails at its end.
@@ -152,8 +131,9 @@ impl IntoRun {
         self.batches.note_refused(rows, reason);
     }
 
-    pub(super) fn take_differing(&mut self) -> Vec<FoundRow> {
-        std::mem::take(&mut self.differing)
+    /// Returns the points that the comparison with the target has found.
+    pub(super) fn take_found(&mut self) -> Vec<FoundRow> {
+        self.compared.take().map(|compared| compared.found).unwrap_or_default()
     }
 
     /// Returns the number of rows that were written, unless some were refused.
@@ -204,7 +184,7 @@ impl Columns {
     }
 }
 
-fn field_value(value: &Scalar, column: Kind) -> Option<Value> {
+pub(super) fn field_value(value: &Scalar, column: Kind) -> Option<Value> {
     match value {
         // Only the number of `fill` gets into such a column.
         Scalar::Float(_) if matches!(column, Kind::Text | Kind::Bool) => None,

@@ -3,8 +3,10 @@
 
 mod condition; // WHERE
 mod continuous; // continuous queries
+mod cover; // the rows that a continuous query reads
 mod delete; // DELETE and DROP SERIES
 mod fill; // windows without rows
+mod find; // rows that a continuous query looks for
 mod fold; // functions over rows, window by window
 mod forecast; // holt_winters
 mod frame; // range, windows and order
@@ -35,6 +37,9 @@ mod transformation; // functions over series
 mod wildcards; // * and patterns among the columns
 mod write; // JSON, CSV and MessagePack
 
-pub use continuous::{ContinuousQuery, ContinuousTask, SeriesStarts};
+pub use continuous::{
+    ContinuousQuery, ContinuousRun, ContinuousTask, DeletedMeasurement, Pending, Refreshed, Removal, SeriesStarts,
+    SourceDelete, TaskOutcome, TaskRunner, check_delete,
+};
 pub use run::InfluxqlQuery;
 pub use write::Format;

@@ -10,7 +10,7 @@ use crate::syntax::{Names, ShowKind, Statement};
 pub(super) fn lookup(context: &Context, statement: &Statement) -> Result<MetricLookup> {
     let mut lookup = MetricLookup::default();
     let (sources, database, scope) = match statement {
-        Statement::Select(select) | Statement::Into { select, .. } | Statement::Find(select) => {
+        Statement::Select(select) | Statement::Into { select, .. } | Statement::Find { select, .. } => {
             (select.measurements(), None, PolicyScope::Select)
         }
         Statement::Show(show) if is_of_measurements(&show.what) => {

@@ -235,7 +235,7 @@ impl Parser {
             inherits_windows: false,
             dimensions,
             fill,
-            reach: None,
+            cover: None,
             descending,
             limit,
             offset,

@@ -15,7 +15,8 @@ use meridian_types::{Code, Failure, Kind, PolicyAction, TimeRange, Timestamp, sp
 use serde_json::Value as Json;
 
 use crate::continuous::ContinuousQuery;
-use crate::delete::DeletePlanner;
+use crate::delete::{DeletePlanner, check_rollups};
+use crate::find::FindRun;
 use crate::held::HeldBytes;
 use crate::into::{Destination, IntoRun};
 use crate::metrics;
@@ -24,7 +25,7 @@ use crate::policies::{PolicyScope, check_retention, stored_databases};
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::{Context, SelectStream, SelectTree};
 use crate::show::ShowRun;
-use crate::syntax::{Fill, Select, Source, Statement};
+use crate::syntax::{Fill, MeasurementSource, Names, Select, Source, Statement, WantedValues};
 use crate::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
 
 /// Held bytes whose last pass, such as that of a median, costs about as much as one row.
@@ -98,7 +99,7 @@ enum StatementRun {
     Select(Box<SelectStream>),
     Into(Box<IntoRun>),
     /// A `SELECT` whose rows are found, and not answered.
-    Find(Box<SelectStream>),
+    Find(Box<FindRun>),
     Show(Box<ShowRun>),
     Delete(Box<DeletePlanner>),
     /// A change, until it is handed out.
@@ -112,7 +113,7 @@ enum StatementRun {
 enum SelectOutput {
     Answer,
     Into(Destination),
-    Find,
+    Find(WantedValues),
 }
 
 impl InfluxqlQuery {
@@ -243,7 +244,7 @@ impl InfluxqlRun {
         let change = |change| Ok(StatementRun::Change(Some(change)));
         match statement {
             Statement::Select(select) => self.plan_select(*select, SelectOutput::Answer),
-            Statement::Find(select) => self.plan_select(*select, SelectOutput::Find),
+            Statement::Find { select, wanted } => self.plan_select(*select, SelectOutput::Find(wanted)),
             Statement::Into { mut select, target, compared } => {
                 // As in InfluxDB, not even a count of 0 is written.
                 if select.fill == Fill::Null {
@@ -253,7 +254,7 @@ impl InfluxqlRun {
             }
             Statement::CreateContinuous(statement) => {
                 let query = ContinuousQuery::new(&self.context, *statement)?;
-                let warnings = self.warning.as_deref().into_iter().chain(query.warnings());
+                let warnings = self.warning.as_deref().into_iter().chain(query.warning());
                 self.warning = warnings.map(str::to_owned).reduce(|first, second| format!("{first}; {second}"));
                 change(Change::CreateContinuous(query.definition().clone()))
             }
@@ -273,6 +274,8 @@ impl InfluxqlRun {
             Statement::DropDatabase(name) => change(Change::DropDatabase(name.to_string())),
             Statement::DropMeasurement(name) => {
                 let stored = stored_databases(&self.context, &self.context.database, None, PolicyScope::Delete)?;
+                let named = MeasurementSource { database: None, policy: None, name: Names::One(Arc::clone(&name)) };
+                check_rollups(&self.context, &[named])?;
                 let databases = stored.iter().map(ToString::to_string).collect();
                 change(Change::DropMeasurement { databases, measurement: name.to_string() })
             }
@@ -325,17 +328,14 @@ impl InfluxqlRun {
                 None => {
                     let written = into.outcome()?;
                     self.rows_written += written;
-                    self.found = into.take_differing();
-                    self.answer_with(Some(0), &[("written", Scalar::Int(written.cast_signed()))]);
+                    self.found = into.take_found();
+                    self.answer_written(written);
                 }
             },
-            StatementRun::Find(select) => match select.pull(&mut self.arrived)? {
-                Pulled::Part(part) => {
-                    let tags = || select.plan.dimensions.iter().cloned().zip(part.key.tags.iter().cloned()).collect();
-                    self.found.extend(part.times.iter().map(|time| FoundRow::new(tags(), *time)));
-                }
+            StatementRun::Find(find) => match find.select.pull(&mut self.arrived)? {
+                Pulled::Part(part) => find.take(&part, &mut self.found)?,
                 Pulled::Scan(leaf) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
-                Pulled::End => self.answer_with(self.last_time().map(Timestamp::nanos), &[]),
+                Pulled::End => self.current = StatementRun::Written,
             },
             StatementRun::Show(show) => {
                 let columns = show.columns().iter().map(|column| (*column).into()).collect();
@@ -362,29 +362,29 @@ impl InfluxqlRun {
 
     fn start_select(&mut self, tags: Vec<Vec<String>>) -> Result<()> {
         if let StatementRun::Unresolved(tree, output) = std::mem::replace(&mut self.current, StatementRun::Written) {
+            let names = if matches!(output, SelectOutput::Into(_)) { tree.names() } else { <_>::default() };
             let select = tree.start(&self.context, tags)?;
             let prepared = &select.plan.prepared;
             self.writer.layout.columns = std::iter::once(&prepared.time_name).chain(&prepared.names).cloned().collect();
             self.writer.layout.tags.clone_from(&select.plan.dimensions);
             self.current = match output {
                 SelectOutput::Answer => StatementRun::Select(Box::new(select)),
-                SelectOutput::Into(destination) => StatementRun::Into(Box::new(IntoRun::new(select, destination)?)),
-                SelectOutput::Find => StatementRun::Find(Box::new(select)),
+                SelectOutput::Into(destination) => {
+                    StatementRun::Into(Box::new(IntoRun::new(select, destination, names)?))
+                }
+                SelectOutput::Find(wanted) => StatementRun::Find(Box::new(FindRun::new(select, wanted))),
             };
         }
         Ok(())
     }
 
-    /// Answers the statement with one row of these columns, or with none if there is no time.
-    fn answer_with(&mut self, time: Option<i64>, values: &[(&str, Scalar)]) {
-        let columns = ["time"].into_iter().chain(values.iter().map(|(name, _)| *name)).map(Into::into).collect();
+    /// Answers the statement with the number of rows that it has written.
+    fn answer_written(&mut self, rows: u64) {
+        let columns = vec!["time".into(), "written".into()];
         self.writer.layout = SeriesLayout { tags: Vec::new(), columns, zone: Some(TimeZone::UTC) };
-        if let Some(time) = time {
-            let key = Arc::new(GroupKey { name: "result".into(), tags: Vec::new() });
-            let mut part = SeriesPart::new(&key, values.len());
-            part.push(time, values.iter().map(|(_, value)| value.clone()));
-            self.writer.add(part);
-        }
+        let mut part = SeriesPart::new(&Arc::new(GroupKey { name: "result".into(), tags: Vec::new() }), 1);
+        part.push(0, [Scalar::Int(rows.cast_signed())]);
+        self.writer.add(part);
         self.current = StatementRun::Written;
     }
 
@@ -395,7 +395,7 @@ impl InfluxqlRun {
 }
 
 fn is_change(statement: &Statement) -> bool {
-    !matches!(statement, Statement::Select(_) | Statement::Find(_) | Statement::Show(_) | Statement::Refused(_))
+    !matches!(statement, Statement::Select(_) | Statement::Find { .. } | Statement::Show(_) | Statement::Refused(_))
 }
 
 fn is_removal(statement: &Statement) -> bool {
@@ -457,10 +457,6 @@ impl QueryRun for InfluxqlRun {
 
     fn has_changes(&self) -> bool {
         self.has_changes
-    }
-
-    fn last_time(&self) -> Option<Timestamp> {
-        self.found.iter().map(|row| row.time).max()
     }
 
     fn take_found(&mut self) -> Vec<FoundRow> {

@@ -11,6 +11,7 @@ use meridian_types::Timestamp;
 
 use self::push_down::{BatchColumn, ScanLayout};
 use self::window_limit::WindowLimit;
+use crate::cover::Segment;
 use crate::math::{cast, difference};
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::SelectPlan;
@@ -24,6 +25,8 @@ const TAG_VALUES_MAX: usize = 1 << 16;
 pub(super) struct MeasurementScan {
     plan: Arc<SelectPlan>,
     measurement: Measurement,
+    /// The only rows that it reads, if there are such.
+    segment: Option<Segment>,
     /// True if no other source can add rows to its series.
     is_alone: bool,
     /// Only the calls that look so many windows ahead get values.
@@ -52,8 +55,14 @@ struct BatchReader {
 }
 
 impl MeasurementScan {
-    pub(super) fn new(plan: &Arc<SelectPlan>, measurement: Measurement, is_alone: bool, ahead: usize) -> Self {
-        Self { plan: Arc::clone(plan), measurement, is_alone, ahead, stage: ScanStage::Unplanned }
+    pub(super) fn new(
+        plan: &Arc<SelectPlan>,
+        measurement: Measurement,
+        segment: Option<Segment>,
+        is_alone: bool,
+        ahead: usize,
+    ) -> Self {
+        Self { plan: Arc::clone(plan), measurement, segment, is_alone, ahead, stage: ScanStage::Unplanned }
     }
 }
 
@@ -61,7 +70,9 @@ impl RowSource for MeasurementScan {
     fn pull(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Pulled> {
         if let ScanStage::Unplanned = self.stage {
             self.plan.context.budget.check()?;
-            self.stage = match push_down::plan_scan(&self.plan, &self.measurement, self.is_alone, self.ahead)? {
+            let segment = self.segment.as_ref();
+            self.stage = match push_down::plan_scan(&self.plan, &self.measurement, segment, self.is_alone, self.ahead)?
+            {
                 Some((layout, leaf)) => ScanStage::Reading(Box::new(BatchReader::new(layout, leaf))),
                 None => ScanStage::Ended,
             };

@@ -14,6 +14,7 @@ pub(super) use self::stream::SelectStream;
 use meridian_language::{Budget, Catalogue, Fault, MetricView, Name, NamesLeaf, Result};
 
 use crate::condition;
+use crate::cover::Segment;
 use crate::frame::TimeFrame;
 use crate::held::HeldBytes;
 use crate::merge::{MergedSources, SortScope, SortedSource};
@@ -124,6 +125,7 @@ impl SelectTree {
                 Source::Select(mut inner) => {
                     inner.inherits_windows = inner.every.is_none();
                     inner.every = inner.every.or(select.every);
+                    inner.cover.clone_from(&select.cover);
                     inner.descending = inner.descending.or(select.descending);
                     if inner.fill == Fill::Null {
                         inner.fill = Fill::None;
@@ -204,6 +206,17 @@ impl SelectTree {
         budget.hold(size_of_val(&self.prepared.columns[..]) + size_of_val(&self.prepared.calls[..]))
     }
 
+    /// Returns the names that its series can have.
+    pub(super) fn names(&self) -> BTreeSet<Name> {
+        let own = self.measurements.iter().map(|measurement| Arc::clone(&measurement.name));
+        own.chain(self.subqueries.iter().flat_map(Self::names)).collect()
+    }
+
+    /// Returns the parts in which each measurement is read. `None` stands for all of it.
+    fn segments(&self) -> Vec<Option<Segment>> {
+        self.select.cover.as_ref().map_or(vec![None], |cover| cover.segments().into_iter().map(Some).collect())
+    }
+
     /// Returns the least name that a series can have.
     fn first_name(&self) -> Option<Name> {
         let own = self.measurements.first().map(|measurement| Arc::clone(&measurement.name));
@@ -213,7 +226,8 @@ impl SelectTree {
     /// Returns the most scans that a merge of the sources has open.
     fn open_scans(&self) -> usize {
         let namesakes = self.measurements.chunk_by(|a, b| a.name == b.name).map(<[_]>::len).max();
-        let once = namesakes.unwrap_or(0) + self.subqueries.iter().map(Self::open_scans).sum::<usize>();
+        let own = namesakes.unwrap_or(0) * self.segments().len();
+        let once = own + self.subqueries.iter().map(Self::open_scans).sum::<usize>();
         once * self.prepared.aheads.len()
     }
 
@@ -252,9 +266,11 @@ impl SelectTree {
         for namesakes in measurements.chunk_by(|a, b| a.name == b.name) {
             let is_alone = namesakes.len() == 1 && subqueries.is_empty();
             for (measurement, ahead) in plan.readings(namesakes) {
-                let scan = Box::new(MeasurementScan::new(&plan, measurement.clone(), is_alone, ahead));
-                let scope = is_crowded.then_some(SortScope::All);
-                sources.push((Arc::clone(&measurement.name), sorted(scan, scope, &plan)));
+                for segment in self.segments() {
+                    let scan = Box::new(MeasurementScan::new(&plan, measurement.clone(), segment, is_alone, ahead));
+                    let scope = is_crowded.then_some(SortScope::All);
+                    sources.push((Arc::clone(&measurement.name), sorted(scan, scope, &plan)));
+                }
             }
         }
         let mut is_by_time = true;

@@ -44,13 +44,14 @@ impl SeriesBuilder {
     pub(super) fn new(plan: &Arc<SelectPlan>, key: &Arc<GroupKey>, is_by_time: bool) -> Self {
         let prepared = &plan.prepared;
         let slots = prepared.slot(Operand::Transformed(prepared.transformations.len()));
+        let is_in_pieces = plan.frame.cover.is_some();
         Self {
             plan: Arc::clone(plan),
             key: Arc::clone(key),
             raw: None,
             fold: GroupFold::new(plan, is_by_time),
             results: prepared.calls.iter().map(|call| CallResults::new(call, &plan.frame)).collect(),
-            transformations: prepared.transformations.iter().map(|_| TransformationState::default()).collect(),
+            transformations: prepared.transformations.iter().map(|_| TransformationState::new(is_in_pieces)).collect(),
             operands: vec![None; slots],
             previous: vec![None; if plan.frame.fill == Fill::Previous { slots } else { 0 }],
             reached: i64::MIN,
@@ -157,9 +158,6 @@ impl SeriesBuilder {
         }
         for (number, (transformation, inner)) in prepared.transformations.iter().enumerate() {
             let value = inner.value(&|operand| self.value(operand));
-            // InfluxDB runs a continuous query on one window, so its sum never has those before.
-            let restarts = frame.reach.is_some() && *transformation == Transformation::CumulativeSum;
-            self.transformations[number].forget_if(|before| restarts || frame.is_too_far(before, time));
             self.operands[prepared.slot(Operand::Transformed(number))] =
                 transformation.apply(&mut self.transformations[number], time, value)?;
         }

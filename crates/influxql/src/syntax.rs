@@ -1,10 +1,14 @@
 //! The tree of InfluxQL statements.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use meridian_language::{Kind, Name, Pattern, Scalar, Span};
-use meridian_types::{PolicyChange, TimeRange};
+use meridian_query::Matcher;
+use meridian_types::{PolicyChange, TimeRange, Timestamp};
+
+use crate::cover::{Cover, GroupTags};
 
 /// A statement.
 #[derive(Clone, Debug)]
@@ -17,8 +21,11 @@ pub(crate) enum Statement {
         /// Set if only those values are written that differ from the target.
         compared: Option<Comparison>,
     },
-    /// A `SELECT` whose rows go to the router. It answers with their latest time. No text stands for it.
-    Find(Box<Select>),
+    /// A `SELECT` whose rows go to the router. No text stands for it.
+    Find {
+        select: Box<Select>,
+        wanted: WantedValues,
+    },
     CreateContinuous(Box<ContinuousStatement>),
     DropContinuous {
         database: Name,
@@ -39,23 +46,25 @@ pub(crate) enum Statement {
     Refused(&'static str),
 }
 
-/// The windows that a function may span in a continuous query.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct WindowReach {
-    /// Windows that a transformation may step back to find the value before.
-    pub(crate) back: usize,
-    /// Later windows that an integral or `fill(linear)` may reach.
-    pub(crate) ahead: usize,
+/// The values of a `SELECT` that a continuous query looks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WantedValues {
+    /// The times of the values, if not all count.
+    pub(crate) range: Option<TimeRange>,
+    /// Limit on the values of one column of a series.
+    pub(crate) count_max: usize,
 }
 
 /// The way in which a continuous query compares its answer with its target.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Comparison {
-    /// The windows that are written. Earlier ones are only read for them.
+    /// The windows that are written. Others are only read for them.
     pub(crate) range: TimeRange,
-    /// True if several measurements may write the same point.
-    pub(crate) joins_measurements: bool,
-    /// True if nothing is written, and the rows are found that would replace a value by another.
+    /// Conditions that its points meet. Another query may write the others.
+    pub(crate) conditions: Vec<Matcher>,
+    /// The groups, by the measurement of their rows, whose stored values stay as they are before a time.
+    pub(crate) kept_before: BTreeMap<(Name, GroupTags), Timestamp>,
+    /// True if nothing is written, and the points are found in which a value would change.
     pub(crate) is_dry_run: bool,
 }
 
@@ -71,9 +80,8 @@ pub(crate) struct Select {
     pub(crate) inherits_windows: bool,
     pub(crate) dimensions: Vec<Dimension>,
     pub(crate) fill: Fill,
-    /// Set for the outermost `SELECT` of a continuous query, whose values must not depend on its range. Windows without
-    /// rows are left out, and an integral and a cumulative sum begin anew in each window.
-    pub(crate) reach: Option<WindowReach>,
+    /// The only rows that it reads, in a run of a continuous query.
+    pub(crate) cover: Option<Arc<Cover>>,
     /// `None` without `ORDER BY`.
     pub(crate) descending: Option<bool>,
     /// Limits, of which 0 is none.
@@ -99,9 +107,17 @@ impl Select {
 
     /// True if its series keep this tag.
     pub(crate) fn groups_by(&self, tag: &str) -> bool {
+        // Around a subquery, a wildcard stands for the tags that it keeps.
+        let is_offered = || {
+            self.sources.iter().any(|source| match source {
+                Source::MeasurementSource(_) => true,
+                Source::Select(inner) => inner.groups_by(tag),
+            })
+        };
         self.dimensions.iter().any(|dimension| match dimension {
-            Dimension::All => true,
-            Dimension::Tags(names) => names.has(tag),
+            Dimension::All => is_offered(),
+            Dimension::Tags(Names::One(name)) => &**name == tag,
+            Dimension::Tags(names) => names.has(tag) && is_offered(),
         })
     }
 }
@@ -121,7 +137,7 @@ pub(crate) struct ContinuousStatement {
     pub(crate) name: Name,
     pub(crate) database: Name,
     pub(crate) resample_every: Option<Span>,
-    /// Says how far a transformation steps back. Every window is repaired, however old it is.
+    /// Has no effect: every window is repaired, however old it is.
     pub(crate) resample_for: Option<Span>,
     pub(crate) select: Select,
     pub(crate) target: IntoTarget,

@@ -16,6 +16,12 @@ pub(crate) struct Times {
     pub(crate) end: Option<i64>,
 }
 
+impl From<TimeRange> for Times {
+    fn from(range: TimeRange) -> Self {
+        Self { start: Some(range.start().nanos()), end: Some(range.end().nanos()) }
+    }
+}
+
 impl Times {
     /// Returns the range, unless it is empty.
     pub(crate) fn range(self) -> Result<TimeRange, TimeError> {

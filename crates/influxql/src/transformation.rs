@@ -31,6 +31,8 @@ pub(super) struct TransformationState {
     /// The value before, or the sum so far.
     previous: Option<(i64, Scalar)>,
     moving: Option<MovingMean>,
+    /// The values of a moving average, if that is summed anew each time.
+    recent: Option<VecDeque<Option<f64>>>,
     /// The results of a forecast that are left, with their times.
     pub(super) forecast: VecDeque<(i64, f64)>,
 }
@@ -39,15 +41,6 @@ impl Transformation {
     /// Returns how many windows before the range are read for its first value.
     pub(super) fn windows_ahead(self) -> usize {
         usize::from(!matches!(self, Self::CumulativeSum | Self::Forecast(_)))
-    }
-
-    /// Returns the number of values before its own on which a result depends. `None` if it depends on all.
-    pub(super) fn steps_back(self) -> Option<usize> {
-        match self {
-            Self::Difference { .. } | Self::Derivative { .. } | Self::Elapsed(_) => Some(1),
-            Self::MovingAverage(count) => Some(count.saturating_sub(1)),
-            Self::CumulativeSum | Self::Forecast(_) => None,
-        }
     }
 
     /// Returns the type of the result for values of a type.
@@ -76,7 +69,12 @@ impl Transformation {
                 Some(sum)
             }
             Self::MovingAverage(count) => {
-                state.previous = Some((time, Scalar::Null));
+                if let Some(recent) = &mut state.recent {
+                    recent.drain(..(recent.len() + 1).saturating_sub(count));
+                    let moving = state.moving.insert(MovingMean::new(count));
+                    recent.iter().for_each(|earlier| _ = moving.push(*earlier));
+                    recent.push_back(value.as_float());
+                }
                 let moving = state.moving.get_or_insert_with(|| MovingMean::new(count));
                 moving.push(value.as_float()).then(|| moving.mean().map_or(Scalar::Null, Scalar::Float))
             }
@@ -92,15 +90,14 @@ impl Transformation {
 }
 
 impl TransformationState {
-    pub(super) fn bytes(&self) -> usize {
-        self.moving.as_ref().map_or(0, MovingMean::bytes) + self.forecast.capacity() * size_of::<(i64, f64)>()
+    /// With `is_in_pieces`, the rounding of a result does not depend on where the series begins. A continuous query
+    /// would otherwise find a difference in each run.
+    pub(super) fn new(is_in_pieces: bool) -> Self {
+        Self { recent: is_in_pieces.then(VecDeque::new), ..Self::default() }
     }
 
-    /// Begins anew if the time of the last value meets a test.
-    pub(super) fn forget_if(&mut self, is_too_old: impl FnOnce(i64) -> bool) {
-        if self.previous.as_ref().is_some_and(|(time, _)| is_too_old(*time)) {
-            *self = Self::default();
-        }
+    pub(super) fn bytes(&self) -> usize {
+        self.moving.as_ref().map_or(0, MovingMean::bytes) + self.forecast.capacity() * size_of::<(i64, f64)>()
     }
 
     /// Returns the change since the value before, and its nanoseconds. Of several at one time, the first counts.

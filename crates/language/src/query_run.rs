@@ -77,20 +77,26 @@ pub enum Change {
     },
 }
 
-/// The series and the time of a row that a continuous query has looked for.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A row that a continuous query has looked for.
+#[derive(Clone, PartialEq, Debug)]
 pub struct FoundRow {
-    /// Names and values of the tags, of which none is empty.
+    /// Name of the measurement.
+    pub measurement: Arc<str>,
+    /// Names and values of the tags, sorted. None of them is empty.
     pub tags: Vec<(Arc<str>, Arc<str>)>,
     /// Time of the row.
     pub time: Timestamp,
+    /// Names and values of the fields that were asked for.
+    pub fields: Vec<(Arc<str>, Value)>,
 }
 
 impl FoundRow {
-    /// Leaves out the tags without a value, which a stored series does not have.
-    pub fn new(mut tags: Vec<(Arc<str>, Arc<str>)>, nanos: i64) -> Self {
+    /// Returns a row without fields. Leaves out the tags without a value, which a stored series does not have.
+    pub fn new(measurement: &Arc<str>, mut tags: Vec<(Arc<str>, Arc<str>)>, nanos: i64) -> Self {
         tags.retain(|(_, value)| !value.is_empty());
-        Self { tags, time: Timestamp::default().saturating_add(nanos) }
+        tags.sort_unstable();
+        let time = Timestamp::default().saturating_add(nanos);
+        Self { measurement: Arc::clone(measurement), tags, time, fields: Vec::new() }
     }
 }
 
@@ -210,11 +216,6 @@ pub trait QueryRun: Send {
     /// True if any of its statements changes something. Such a query must not read stale data.
     fn has_changes(&self) -> bool {
         false
-    }
-
-    /// Returns the time that a complete run has found, if its task was to find the last row.
-    fn last_time(&self) -> Option<Timestamp> {
-        None
     }
 
     /// Returns the rows that a complete run has found, if its task was to find some or to compare them.

@@ -62,6 +62,11 @@ impl Shard {
         self.written_measurements.after(database, after)
     }
 
+    /// Returns the encoded selections of the deletes after `after`, or `None` if one of them is no longer kept.
+    pub fn deletes_after(&self, database: DatabaseId, after: LogIndex) -> Option<Vec<Bytes>> {
+        Some(self.change_index.deletes_after(database, after)?.map(Bytes::copy_from_slice).collect())
+    }
+
     /// Returns the changes after an entry, or after the last one, and buffers those that follow. The shard must have
     /// applied every committed entry that a reader can know of.
     pub fn poll_changes(

@@ -9,7 +9,9 @@ use meridian_proto::{status_of, v1};
 use meridian_query::Selection;
 use meridian_raft::Group;
 use meridian_shard::Shard;
-use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, LogIndex, SeriesNumber, ShardId, TimeRange, limits};
+use meridian_types::{
+    ClusterVersion, Code, DatabaseId, Failure, LogIndex, SeriesNumber, ShardId, TimeRange, Timestamp, limits,
+};
 use tonic::Status;
 
 use super::ReadPath;
@@ -47,9 +49,16 @@ pub(crate) async fn changed_ranges(
                 measurements: measurements
                     .map(|(check, all)| v1::MeasurementRanges { check, ranges: wire(all) })
                     .collect(),
+                deletes: machine.deletes_after(database, after).unwrap_or_else(|| Vec::from_iter(any_delete())),
             })
         })
         .await
+}
+
+/// Returns a selection that stands for deletes which are no longer known. One that begins in 1970 would be a trim.
+fn any_delete() -> Option<bytes::Bytes> {
+    let range = TimeRange::new(Timestamp::default().saturating_add(1), Timestamp::END).ok()?;
+    Some(Selection::builder(range).build().ok()?.encode().into())
 }
 
 /// Buffered changes are committed, so they need no confirmation. A reply without changes does: a leader that is cut off

@@ -76,7 +76,8 @@ fn check_new(new: &ContinuousDefinition, existing: &Definitions) -> Result<Conti
     query.beside(&Vec::from_iter(&others))
 }
 
-/// Reads all queries. One that conflicts with an older one is refused: a restore brings queries without that check.
+/// Reads all queries, and checks them again: an earlier release has accepted more, and a restore brings queries that
+/// were not compared with the others.
 pub(crate) fn read_all(
     definitions: &Definitions,
 ) -> BTreeMap<ContinuousQueryId, Result<Arc<ContinuousQuery>, Failure>> {
@@ -84,7 +85,7 @@ pub(crate) fn read_all(
     for (id, definition) in definitions {
         let older: Vec<&ContinuousQuery> = all.values().flatten().map(|query| &**query).collect();
         let query = ContinuousQuery::parse(&definition.statement);
-        let query = query.and_then(|query| query.beside(&older).map(Arc::new));
+        let query = query.and_then(|query| query.check().and_then(|()| query.beside(&older)).map(Arc::new));
         all.insert(*id, query);
     }
     all

@@ -8,7 +8,7 @@ use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{Code, ContinuousQueryId, Failure, Incarnation, LogIndex, NodeId, ShardId, TimeRange};
 
-use super::CatalogueService;
+use super::{CatalogueService, changing_deletes};
 use crate::status::NODE_TIMEOUT;
 
 const ASK_EVERY: Duration = Duration::from_millis(100);
@@ -57,7 +57,8 @@ impl CatalogueService {
             |one: &v1::ShardProgress| (ShardId(one.shard), (Incarnation(one.incarnation), LogIndex(one.index)));
         let after: ShardPositions = saved.shards.iter().map(position).collect();
         let changed = self.cluster.changed_ranges(context, database.id, &after).await?;
-        let changed = changed.ranges.iter().chain(changed.of_measurements.values().flatten()).copied();
+        let deleted = Vec::from_iter(changing_deletes(&changed).map(|delete| delete.range));
+        let changed = changed.ranges.iter().chain(changed.of_measurements.values().flatten()).chain(&deleted).copied();
         let is_pending = |(id, cut): &&(ContinuousQueryId, TimeRange)| {
             let Some(query) = saved.queries.iter().find(|query| query.id == id.0) else { return true };
             let backlog = query.backlog.iter().map(|range| (*range).try_into().unwrap_or(TimeRange::ALL));

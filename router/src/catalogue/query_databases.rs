@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_client::{Database, Map};
 use meridian_influxql::ContinuousQuery;
-use meridian_types::{Code, DatabaseId, Failure, PolicyError, Timestamp};
+use meridian_types::{Code, DatabaseId, Failure, PolicyError, Timestamp, metrics};
 
 /// Longest time before its expiry at which a window is given up. The clocks of shards may be ahead by as much.
 const EXPIRY_MARGIN_NANOS_MAX: i64 = 60 * 1_000_000_000;
@@ -36,6 +36,43 @@ impl QueryDatabases {
         self.sources.iter().chain([&self.target]).map(|database| database.id).collect()
     }
 
+    pub(crate) fn target(&self) -> &Arc<Database> {
+        &self.target
+    }
+
+    /// True if the query may read a measurement of a database, or with `None` any of them.
+    pub(crate) fn reads(&self, query: &ContinuousQuery, database: DatabaseId, measurement: Option<&str>) -> bool {
+        // Any name that a query reads may be that of a metric.
+        let name = measurement.filter(|name| *name != metrics::MEASUREMENT);
+        let mut sources = query.source_policies().zip(&self.sources);
+        sources.any(|(policy, source)| source.id == database && query.reads(policy, name))
+    }
+
+    /// Returns the start of the first window of whose inputs no retention by selector and no thinning has taken rows.
+    pub(crate) fn first_intact_window(&self, map: &Map, query: &ContinuousQuery, now: Timestamp) -> Timestamp {
+        let mut cut = None;
+        for ((database, _), source) in query.source_policies().zip(&self.sources) {
+            let rules = map.series_settings(source.id).into_iter().flat_map(|settings| &settings.retention);
+            let has_metrics = map.fields(source.id, metrics::MEASUREMENT).is_some();
+            let thinning = map.metric_settings().get(database).filter(|_| has_metrics);
+            let thinned = thinning.iter().flat_map(|settings| settings.thinning.all()).map(|(age, _)| age.nanos());
+            cut = cut.max(rules.map(|rule| rule.age).chain(thinned).min().map(|age| now.saturating_add(-age)));
+        }
+        // One more, for the rows that an integral or a fill takes from the window before.
+        cut.map_or(Timestamp::MIN, |cut| {
+            query.windows_behind(query.window_around(cut).1, query.look_back_windows() + 1)
+        })
+    }
+
+    /// Returns the number of fields in the measurements that the query reads.
+    pub(crate) fn source_fields(&self, map: &Map, query: &ContinuousQuery) -> usize {
+        let of_source = |(policy, source): (_, &Arc<Database>)| {
+            let read = map.measurements(source.id).filter(|(name, _)| query.reads(policy, Some(name)));
+            read.map(|(_, fields)| fields.len()).sum::<usize>()
+        };
+        query.source_policies().zip(&self.sources).map(of_source).sum()
+    }
+
     /// Returns the time between two runs of the open window, if that is computed at all.
     pub(crate) fn resample_nanos(&self, query: &ContinuousQuery) -> Option<i64> {
         let expires_at_end = self.target.retention.nanos() == query.window_nanos();
@@ -60,7 +97,7 @@ impl QueryDatabases {
             }
         };
         let whole = self.sources.iter().map(|source| first_of(source, read_nanos(query))).max();
-        let whole = whole.map_or(Timestamp::MIN, |start| query.dependents_end(start));
+        let whole = whole.map_or(Timestamp::MIN, |start| query.windows_behind(start, query.look_back_windows()));
         whole.max(first_of(&self.target, query.window_nanos()))
     }
 

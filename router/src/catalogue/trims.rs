@@ -3,15 +3,18 @@
 //! can write these windows.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
 
-use meridian_client::{Database, Map};
+use meridian_client::{ChangedRanges, Database, Map};
 use meridian_env::{Class, Context, run};
 use meridian_influxql::ContinuousQuery;
 use meridian_language::may_be_metric;
 use meridian_proto::v1;
 use meridian_query::{Matcher, Plan, Selection};
 use meridian_types::metrics::VALUE_FIELD;
-use meridian_types::{ClusterVersion, ContinuousQueryId, Failure, FieldType, ProtectedWindows, TimeRange, Timestamp};
+use meridian_types::{
+    ClusterVersion, Code, ContinuousQueryId, Failure, FieldType, ProtectedRange, ProtectedWindows, TimeRange, Timestamp,
+};
 use parking_lot::Mutex;
 
 use super::CatalogueService;
@@ -22,7 +25,7 @@ const LISTED_AT_ONCE: usize = 16;
 /// A query whose windows a delete would cut, if it is a trim.
 struct AffectedQuery {
     id: ContinuousQueryId,
-    query: ContinuousQuery,
+    query: Arc<ContinuousQuery>,
     /// The measurements that it reads, and that the delete covers.
     sources: BTreeSet<String>,
 }
@@ -46,8 +49,7 @@ impl CatalogueService {
         let looking = &Context { deadline: self.env.clock.now() + half, ..context.clone() };
         let mut sources: Vec<_> =
             BTreeSet::from_iter(affected.iter().flat_map(|one| one.sources.clone())).into_iter().collect();
-        // Clients of InfluxDB 2 must name a start, and many name 1970 for all earlier time.
-        if delete.range.start() > Timestamp::default() {
+        if has_start(delete) {
             sources = self.trimmed(looking, database, delete, &sources).await.unwrap_or(sources);
             affected.retain(|one| sources.iter().any(|name| one.sources.contains(name)));
         }
@@ -57,17 +59,23 @@ impl CatalogueService {
             true => self.span_of_rows(looking, database, delete, &sources).await.unwrap_or(Some(delete.range)),
             false => None,
         };
-        let cut = |one: &AffectedQuery| {
-            let range = one.query.cut_by(delete, if reaches_present(one) { span? } else { delete.range }, now)?;
-            Some((one.id, range))
-        };
-        let cut: Vec<_> = affected.iter().filter_map(cut).collect();
-        if !cut.is_empty() && self.cluster.map().cluster_version() >= ClusterVersion::V0_5 {
-            let windows = Vec::from_iter(cut.iter().map(|(id, protected)| (*id, protected.range)));
-            Box::pin(self.wait_for_rollups(looking, database, &windows)).await?;
+        let (mut cut, mut added) = (Vec::new(), Vec::new());
+        for one in &affected {
+            let rows = if reaches_present(one) { span } else { Some(delete.range) };
+            let Some(nearest) = rows.and_then(|rows| one.query.cut_by(delete, rows, now)) else { continue };
+            let behind_gaps = match self.continuous.get().and_then(Weak::upgrade) {
+                Some(service) => Box::pin(service.cut_behind_gaps(looking, &one.query, delete, nearest.range)).await,
+                None => Vec::new(),
+            };
+            // With the same series, the next trim absorbs these ranges.
+            let all = behind_gaps.into_iter().chain([nearest.range]);
+            let ranges = Vec::from_iter(all.map(|range| ProtectedRange { range, series: nearest.series.clone() }));
+            cut.extend(ranges.iter().map(|protected| (one.id, protected.range)));
+            added.push((one.id, &ProtectedWindows { has_existing: false, ranges }).into());
         }
-        let protected = |(id, range)| (id, &ProtectedWindows { has_existing: false, ranges: vec![range] }).into();
-        let added: Vec<_> = cut.into_iter().map(protected).collect();
+        if !cut.is_empty() && self.cluster.map().cluster_version() >= ClusterVersion::V0_5 {
+            Box::pin(self.wait_for_rollups(looking, database, &cut)).await?;
+        }
         if added.is_empty() { Ok(()) } else { self.cluster.protect_windows(context, added).await }
     }
 
@@ -113,6 +121,16 @@ impl CatalogueService {
     }
 }
 
+/// Returns the deletes among some changes that may not be trims.
+pub(crate) fn changing_deletes(changed: &ChangedRanges) -> impl Iterator<Item = Selection> {
+    changed.deletes.iter().filter_map(|bytes| Selection::decode(bytes).ok()).filter(has_start)
+}
+
+/// Clients of InfluxDB 2 must name a start, and many name 1970 for all earlier time.
+fn has_start(delete: &Selection) -> bool {
+    delete.range.start() > Timestamp::default()
+}
+
 fn affected_by(map: &Map, database: &Database, delete: &Selection, now: Timestamp) -> Vec<AffectedQuery> {
     let affected = map.continuous_queries().iter().filter_map(|(id, definition)| {
         let query = ContinuousQuery::parse(&definition.statement).ok()?;
@@ -124,18 +142,25 @@ fn affected_by(map: &Map, database: &Database, delete: &Selection, now: Timestam
         let names = names.chain(delete.measurement.as_deref());
         let read = names.filter(|name| delete.is_of(name) && query.reads(policy, Some(name)));
         let sources: BTreeSet<_> = read.map(str::to_owned).collect();
-        (!sources.is_empty()).then_some(AffectedQuery { id: *id, query, sources })
+        (!sources.is_empty()).then_some(AffectedQuery { id: *id, query: Arc::new(query), sources })
     });
     affected.collect()
 }
 
 /// Asks for the series of a measurement that fulfil the conditions of a delete, and have rows in a range.
 fn series(measurement: &str, delete: &Selection, range: TimeRange) -> Result<v1::NameList, Failure> {
+    // A plan has no lists of values, so one becomes a pattern.
+    let in_plan = |matcher: &Matcher| match matcher.texts() {
+        Some(texts) if texts.len() != 1 => Matcher::one_of(matcher.tag(), texts.iter().map(String::as_str)),
+        _ => Some(matcher.clone()),
+    };
+    let matchers: Option<Vec<_>> = delete.matchers.iter().map(in_plan).collect();
+    let matchers = matchers.ok_or_else(|| Failure::new(Code::OverLimit, "the delete lists too many tag values"))?;
     // For a list of series any field will do.
     let plan = Plan::builder(measurement, range)
         .fields([(VALUE_FIELD.to_owned(), FieldType::F64)])
         .include_metric(may_be_metric(measurement))
-        .matchers(delete.matchers.clone())
+        .matchers(matchers)
         .build()
         .map_err(|error| Failure::new(error.code(), error.to_string()))?;
     Ok(v1::NameList { plan: plan.encode().into(), of: v1::NamesOf::Series.into(), ..Default::default() })

@@ -10,14 +10,15 @@ use futures::future::BoxFuture;
 use meridian_client::{ChangedRanges, Map, ShardPositions};
 use meridian_env::{Class, Instant};
 use meridian_frame::measurement_check;
+use meridian_influxql::SourceDelete;
 use meridian_proto::v1::JobKind;
-use meridian_types::{ContinuousQueryId, DatabaseId, Failure, TimeRange, metrics};
+use meridian_types::{ClusterVersion, ContinuousQueryId, DatabaseId, Failure, TimeRange, metrics};
 
 use super::ContinuousQueries;
 use super::piece::{PieceOutcome, PieceQuery};
 use super::progress::{Progress, lowest};
 use super::tracked::TrackedQuery;
-use crate::catalogue::{Definitions, read_all};
+use crate::catalogue::{Definitions, changing_deletes, read_all};
 use crate::jobs::{Job, LeaderClock, Queue, RunLimits, Runner, Share, own_context};
 use crate::process::Process;
 
@@ -35,6 +36,8 @@ pub(crate) struct ContinuousJob {
     queries: BTreeMap<ContinuousQueryId, TrackedQuery>,
     /// One for each database that a query reads or writes.
     cursors: BTreeMap<DatabaseId, ChangeCursor>,
+    /// See [`Progress::version`].
+    version: ClusterVersion,
     /// Time since which there is progress to save.
     unsaved_since: Option<Instant>,
     next_save: Instant,
@@ -90,6 +93,7 @@ impl Job for ContinuousJob {
             definitions: Arc::default(),
             queries: BTreeMap::new(),
             cursors: BTreeMap::new(),
+            version: saved.version,
             unsaved_since: None,
             next_save: now + SAVE_EVERY.saturating_sub(Duration::from_nanos(since_save.try_into().unwrap_or(0))),
         };
@@ -98,8 +102,8 @@ impl Job for ContinuousJob {
         job.unsaved_since = None;
         for (id, query) in &mut job.queries {
             // A saved backlog says nothing about other databases, even if they have the same names.
-            if let Some((_, backlog)) = saved.queries.remove(id).filter(|(known, _)| known == query.databases()) {
-                query.resume(&backlog, now);
+            if let Some(left) = saved.queries.remove(id).filter(|left| left.databases == *query.databases()) {
+                query.resume(&left, now);
                 for (_, cursor) in job.cursors.iter_mut().filter(|(id, _)| query.databases().contains(id)) {
                     cursor.positions.get_or_insert_with(|| saved.positions.clone());
                 }
@@ -111,6 +115,7 @@ impl Job for ContinuousJob {
     async fn tick(&mut self, runner: &mut Runner<Self>) {
         self.follow_map().await;
         let now = self.service.process.env.clock.now();
+        self.follow_version(now);
         self.poll(now, runner);
         self.save(now, runner);
     }
@@ -146,16 +151,23 @@ impl Job for ContinuousJob {
     }
 
     fn start(&mut self, id: Self::Id, now: Instant) -> Option<BoxFuture<'static, Result<PieceOutcome, Failure>>> {
-        let (query, piece) = self.queries.get_mut(&id)?.start(self.clock.time_at(now), now)?;
+        let (query, turn) = self.queries.get_mut(&id)?.start(self.clock.time_at(now), now)?;
         let query = PieceQuery { service: Arc::clone(&self.service), id, query, clock: Arc::clone(&self.clock) };
-        Some(async move { Ok(query.compute(piece).await) }.boxed())
+        Some(async move { Ok(query.take_turn(turn).await) }.boxed())
     }
 
-    fn finish(&mut self, id: Self::Id, outcome: Result<PieceOutcome, Failure>) {
+    fn finish(&mut self, id: Self::Id, mut outcome: Result<PieceOutcome, Failure>) {
         let Process { env, metrics, .. } = &self.service.process;
-        if let Some(query) = self.queries.get_mut(&id) {
-            query.finish(outcome, env, &metrics.continuous);
-            self.unsaved_since.get_or_insert(env.clock.now());
+        let removed = outcome.as_mut().map(|outcome| std::mem::take(&mut outcome.removed)).unwrap_or_default();
+        let Some(query) = self.queries.get_mut(&id) else { return };
+        query.finish(outcome, env, &metrics.continuous);
+        self.unsaved_since.get_or_insert(env.clock.now());
+        // The shards report these too, but cannot tell the next rollup of a chain that they are no trims.
+        if let Some(target) = query.target().filter(|_| !removed.is_empty()) {
+            let deletes =
+                Vec::from_iter(removed.into_iter().map(|selection| SourceDelete { selection, is_removal: true }));
+            let time = self.clock.time_at(env.clock.now());
+            self.queries.values_mut().for_each(|query| query.note_deletes(target, &deletes, time));
         }
     }
 
@@ -208,6 +220,18 @@ impl ContinuousJob {
         }
     }
 
+    /// Has all windows of the queries computed again whose values a release has corrected, once no router of an earlier
+    /// one can write its own.
+    fn follow_version(&mut self, now: Instant) {
+        let map = self.service.process.cluster.map();
+        if self.version < ClusterVersion::V0_6 && map.cluster_version() >= ClusterVersion::V0_6 {
+            self.version = ClusterVersion::V0_6;
+            let time = self.clock.time_at(now);
+            self.queries.values_mut().for_each(|query| query.correct_for_0_6(&map, time));
+            self.unsaved_since.get_or_insert(now);
+        }
+    }
+
     /// Asks the databases that are due for their changes.
     fn poll(&mut self, now: Instant, runner: &mut Runner<Self>) {
         let is_awaited = std::mem::take(&mut self.service.runs.lock().is_awaited);
@@ -247,8 +271,9 @@ impl ContinuousJob {
         });
         Progress {
             positions: lowest(databases),
-            queries: queries.map(|(id, query)| (*id, (query.databases().clone(), query.left()))).collect(),
+            queries: queries.map(|(id, query)| (*id, query.left())).collect(),
             time: self.clock.time_at(now),
+            version: self.version,
         }
     }
 
@@ -257,7 +282,7 @@ impl ContinuousJob {
         let Some(cursor) = self.cursors.get_mut(&database) else { return };
         cursor.next_poll = Some(began + POLL_EVERY);
         let was_failing = std::mem::replace(&mut cursor.is_failing, changed.is_err());
-        let ChangedRanges { ranges, of_measurements, positions } = match changed {
+        let changed = match changed {
             Ok(changed) => changed,
             Err(failure) => {
                 if !was_failing {
@@ -267,9 +292,15 @@ impl ContinuousJob {
                 return;
             }
         };
-        let is_first = cursor.positions.replace(positions).is_none();
+        // A query that computes all its windows has nothing to learn from the deletes before its time.
+        let is_first = cursor.positions.is_none();
+        let deletes = changing_deletes(&changed).filter(|_| !is_first);
+        let deletes = Vec::from_iter(deletes.map(|selection| SourceDelete { selection, is_removal: false }));
+        let has_deletes = !changed.deletes.is_empty();
+        let ChangedRanges { ranges, of_measurements, positions, .. } = changed;
+        cursor.positions = Some(positions);
         cursor.current_at = began;
-        if is_first || !ranges.is_empty() || !of_measurements.is_empty() {
+        if is_first || has_deletes || !ranges.is_empty() || !of_measurements.is_empty() {
             self.unsaved_since.get_or_insert(began);
             let time = self.clock.time_at(began);
             let map = self.service.process.cluster.map();
@@ -278,13 +309,17 @@ impl ContinuousJob {
                 map.measurements(database).map(|(name, _)| name.as_str()).filter(|name| *name != metrics::MEASUREMENT);
             let mut named = BTreeMap::<_, Vec<_>>::new();
             names.for_each(|name| named.entry(measurement_check(name)).or_default().push(name));
-            // A check that fits no known name may stand for any measurement.
-            let of_measurements = of_measurements.iter().map(|(check, ranges)| (named.get(check), ranges));
-            let queries = self.queries.values_mut().filter(|query| query.databases().contains(&database));
-            for query in queries {
-                let used = of_measurements.clone().filter(|(names, _)| names.is_none_or(|names| query.uses_any(names)));
-                let all = ranges.iter().chain(used.flat_map(|(_, ranges)| ranges)).copied().collect();
-                query.note_changes(&TimeRange::union(all), time);
+            let mut written = vec![(None, &ranges)];
+            for (check, ranges) in &of_measurements {
+                match named.get(check) {
+                    Some(names) => written.extend(names.iter().map(|name| (Some(*name), ranges))),
+                    // A check that fits no known name may stand for any measurement.
+                    None => written.push((None, ranges)),
+                }
+            }
+            for query in self.queries.values_mut().filter(|query| query.databases().contains(&database)) {
+                written.iter().for_each(|(name, ranges)| query.note_writes(database, *name, ranges, time));
+                query.note_deletes(database, &deletes, time);
             }
         }
     }

@@ -1,22 +1,22 @@
-//! Computes one piece of a continuous query, by the same path as the query of a client.
+//! Takes one turn of a continuous query: finds the windows that a change affects, or brings some up to date.
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use meridian_client::Map;
 use meridian_env::Context;
-use meridian_influxql::{ContinuousQuery, ContinuousTask};
-use meridian_language::{Catalogue, OutputRow, QueryHandle, QueryRun};
+use meridian_influxql::{ContinuousQuery, Refreshed, Removal, SourceDelete};
+use meridian_language::OutputRow;
 use meridian_query::Selection;
 use meridian_types::{ClusterVersion, Code, ContinuousQueryId, Failure, ProtectedWindows, TimeRange, Timestamp};
 
 use super::ContinuousQueries;
 use super::backlog::Piece;
+use super::tasks::QueryTasks;
 use crate::auth::Caller;
 use crate::catalogue::QueryDatabases;
 use crate::jobs::{LeaderClock, own_context};
 use crate::process::Process;
-use crate::query::{InternalOutcome, InternalQuery, QuerySummary};
+use crate::write::RequestIds;
 
 /// A continuous query, with all that a run of it needs to know.
 #[derive(Clone, Debug)]
@@ -27,57 +27,92 @@ pub(super) struct PieceQuery {
     pub(super) clock: Arc<LeaderClock>,
 }
 
-/// One step of a piece, as the query service runs it.
-struct PieceTask(PieceQuery, ContinuousTask);
+/// The work of one turn.
+#[derive(Debug)]
+pub(super) enum Turn {
+    /// Finds the windows that depend on the rows of a range.
+    Widen { range: TimeRange, has_deletes: bool },
+    /// Computes the last windows of a piece, behind which it has no values.
+    Compute { piece: Piece, deletes: Vec<SourceDelete> },
+}
 
-/// The end of a piece.
+/// The end of a turn.
 #[derive(Debug)]
 pub(crate) struct PieceOutcome {
     /// The part of its range from this time on is done, or has failed.
     pub(super) from: Timestamp,
     /// Number of rows that differed from the target.
     pub(super) written: Result<u64, Failure>,
+    /// The windows that are to be computed next.
+    pub(super) due: Option<TimeRange>,
+    /// The deletes from the target that it has sent.
+    pub(super) removed: Vec<Selection>,
+}
+
+impl PieceOutcome {
+    pub(super) fn new(from: Timestamp, written: Result<u64, Failure>) -> Self {
+        Self { from, written, due: None, removed: Vec::new() }
+    }
 }
 
 impl PieceQuery {
-    /// Computes the last windows of the piece's range, behind which it has no rows.
-    pub(super) async fn compute(&self, piece: Piece) -> PieceOutcome {
-        let Piece { range, windows, .. } = piece;
-        let mut end = range.end();
-        if let Err(failure) = Box::pin(self.protect_existing_points()).await {
-            return PieceOutcome { from: self.start_before(end, windows).max(range.start()), written: Err(failure) };
+    pub(super) async fn take_turn(&self, turn: Turn) -> PieceOutcome {
+        match turn {
+            Turn::Widen { range, has_deletes } => match self.tasks().work().dependents(range, has_deletes).await {
+                Ok(due) => PieceOutcome { due: Some(due), ..PieceOutcome::new(range.start(), Ok(0)) },
+                Err(failure) => PieceOutcome::new(range.start(), Err(failure)),
+            },
+            Turn::Compute { piece, deletes } => Box::pin(self.compute(piece, &deletes)).await,
         }
-        if self.start_before(end, windows) > range.start() {
-            // With a fill, an empty window is written if it looks back at a row.
-            let start = self.start_before(range.start(), self.query.look_back_windows() as i64).min(range.start());
-            let found = self.run(ContinuousTask::FindLastRow(TimeRange::new(start, end).unwrap_or(range))).await;
-            let reached = |last| self.query.dependents_end(self.query.window_around(last).1);
-            match found.map(|outcome| outcome.last_time.map(reached).filter(|last_end| *last_end > range.start())) {
-                Ok(Some(last_end)) => end = end.min(last_end),
-                Ok(None) => return PieceOutcome { from: range.start(), written: Ok(0) },
-                Err(failure) => return PieceOutcome { from: self.start_before(end, windows), written: Err(failure) },
-            }
-        }
-        let from = self.start_before(end, windows).max(range.start());
-        // Windows that look ahead are computed with those that they read. In the backlog, they would be due again at
-        // each write into the open window.
-        let refreshed = TimeRange::new(self.query.dependents_start(from), end).unwrap_or(range);
-        PieceOutcome { from, written: self.refresh(refreshed).await }
     }
 
-    /// Returns the number of rows that differed. A window that fails holds up no other.
-    async fn refresh(&self, range: TimeRange) -> Result<u64, Failure> {
-        let (mut end, mut written, mut refused) = (range.end(), 0, None);
-        loop {
-            let last_start = self.query.window_around(end.saturating_add(-1)).0;
-            let start = if self.query.needs_single_windows() { last_start.max(range.start()) } else { range.start() };
-            let Ok(windows) = TimeRange::new(start, end) else { return refused.map_or(Ok(written), Err) };
-            match self.run(ContinuousTask::Refresh(windows)).await {
-                Ok(outcome) => written += outcome.rows_written,
-                Err(failure) if failure.code == Code::PartlyRefused => refused = Some(failure),
-                Err(failure) => return Err(failure),
+    async fn compute(&self, Piece { range, windows, .. }: Piece, deletes: &[SourceDelete]) -> PieceOutcome {
+        let start_of = |end| self.start_before(end, windows).max(range.start());
+        let mut end = range.end();
+        if let Err(failure) = Box::pin(self.protect_existing_points()).await {
+            return PieceOutcome::new(start_of(end), Err(failure));
+        }
+        if start_of(end) > range.start() {
+            let has_deletes = deletes.iter().any(|delete| delete.selection.range.overlaps(range));
+            match self.tasks().work().last_due(range, has_deletes).await {
+                Ok(Some(last_end)) => end = end.min(last_end),
+                Ok(None) => return PieceOutcome::new(range.start(), Ok(0)),
+                Err(failure) => return PieceOutcome::new(start_of(end), Err(failure)),
             }
-            end = start;
+        }
+        let (refreshed, mut removed) = (TimeRange::new(start_of(end), end).unwrap_or(range), Vec::new());
+        let written = match Box::pin(self.tasks().work().refresh(refreshed, deletes)).await {
+            Ok(Refreshed { rows_written, stale }) if stale.is_empty() => Ok(rows_written),
+            Ok(Refreshed { rows_written, stale }) => {
+                Box::pin(self.remove(stale, &mut removed)).await.map(|rows| rows + rows_written)
+            }
+            Err(failure) => Err(failure),
+        };
+        PieceOutcome { removed, ..PieceOutcome::new(refreshed.start(), written) }
+    }
+
+    /// Takes values out of the target. Returns the number of their rows.
+    async fn remove(&self, mut stale: Vec<OutputRow>, removed: &mut Vec<Selection>) -> Result<u64, Failure> {
+        let ContinuousQueries { process, auth, writes, deletes, removing, .. } = &*self.service;
+        let _only_one = removing.lock().await;
+        let context = || auth.context(Arc::new(Caller::internal()), process.config.query_timeout(), None);
+        self.keep_valid(&context(), &mut stale).await?;
+        let Removal { deletes: selections, rewritten } = self.tasks().work().removal(&stale).await?;
+        let databases = QueryDatabases::find(&process.cluster.map(), &self.query)?;
+        let mut deleted = Ok(stale.len() as u64);
+        for selection in selections {
+            let outcome = deletes.delete_rows(&context(), databases.target(), &selection, RequestIds::Router).await;
+            removed.push(selection);
+            if let Err(failure) = outcome {
+                deleted = Err(failure);
+                break;
+            }
+        }
+        // Also after a delete has failed, since it may have taken effect.
+        let (database, policy) = self.query.target_policy();
+        match writes.write_output(&context(), &format!("{database}/{policy}"), rewritten).await? {
+            Some((_, reason)) => Err(Failure::new(Code::PartlyRefused, reason)),
+            None => deleted,
         }
     }
 
@@ -94,9 +129,9 @@ impl PieceQuery {
         let mut protected = ProtectedWindows::default();
         for name in QueryDatabases::find(&map, &self.query)?.sources_with_points(&map, &self.query) {
             let single = Self { query: Arc::new(self.query.restricted_to(&name)), ..self.clone() };
-            let first_rows = single.run(ContinuousTask::FindFirstRows).await?.found;
+            let first_rows = single.tasks().work().first_rows().await?;
             for starts in self.query.series_starts(&first_rows, self.clock.time_at(env.clock.now())) {
-                let differing = single.run(ContinuousTask::Compare(starts.range)).await?.found;
+                let differing = Box::pin(single.tasks().work().compare(starts.range)).await?;
                 let Some(cut) = self.query.trimmed_points(&name, &starts, &differing) else { continue };
                 let (query, start, end) = (self.query.definition(), cut.range.start(), cut.range.end());
                 tracing::info!(%query, measurement = name, %start, %end, "the target keeps windows that lack rows");
@@ -112,51 +147,33 @@ impl PieceQuery {
         self.query.window_around(end.saturating_add(-windows.saturating_mul(self.query.window_nanos()))).0
     }
 
-    async fn run(&self, task: ContinuousTask) -> Result<InternalOutcome, Failure> {
-        let ContinuousQueries { process, auth, queries, .. } = &*self.service;
-        let context = auth.context(Arc::new(Caller::internal()), process.config.query_timeout(), None);
-        queries.query_internal(context, Arc::new(PieceTask(self.clone(), task))).await
-    }
-}
-
-impl InternalQuery for PieceTask {
-    fn summary(&self) -> QuerySummary {
-        let definition = self.0.query.definition();
-        QuerySummary::new("continuous", &definition.database, &definition.statement, definition.statement.len())
-    }
-
-    fn start(
-        &self,
-        catalogue: Arc<dyn Catalogue>,
-        now: Timestamp,
-        handle: QueryHandle,
-    ) -> Result<Box<dyn QueryRun>, Failure> {
-        Ok(self.0.query.start(self.1, catalogue, now, handle))
+    fn tasks(&self) -> QueryTasks {
+        let timeout = self.service.process.config.query_timeout();
+        QueryTasks {
+            service: Arc::clone(&self.service),
+            query: Arc::clone(&self.query),
+            timeout,
+            writer: Some(self.clone()),
+        }
     }
 
     /// Leaves out the rows of windows that a retention or a delete may have cut, also while they were read, and all
     /// rows once the query is dropped.
-    fn keep_valid<'a>(
-        &'a self,
-        context: &'a Context,
-        rows: &'a mut Vec<OutputRow>,
-    ) -> BoxFuture<'a, Result<(), Failure>> {
-        let PieceQuery { service, id, query, clock } = &self.0;
-        Box::pin(async move {
-            let map = service.process.cluster.refresh(context).await?;
-            let now = clock.time_at(service.process.env.clock.now());
-            let first = QueryDatabases::find(&map, query)?.first_window(query, now);
-            if map.continuous_queries().get(id).is_some_and(|known| known != query.definition()) {
-                // Its old names may mean other databases by now.
-                return Err(Failure::new(meridian_types::Code::NotReady, "a database of the query was renamed"));
-            }
-            let exists = map.continuous_queries().contains_key(id);
-            rows.retain(|row| exists && row.time >= first.nanos());
-            if let Some(protected) = map.protected_windows(*id) {
-                leave_out(protected, rows);
-            }
-            Ok(())
-        })
+    pub(super) async fn keep_valid(&self, context: &Context, rows: &mut Vec<OutputRow>) -> Result<(), Failure> {
+        let Self { service, id, query, clock } = self;
+        let map = service.process.cluster.refresh(context).await?;
+        let now = clock.time_at(service.process.env.clock.now());
+        let first = QueryDatabases::find(&map, query)?.first_window(query, now);
+        if map.continuous_queries().get(id).is_some_and(|known| known != query.definition()) {
+            // Its old names may mean other databases by now.
+            return Err(Failure::new(Code::NotReady, "a database of the query was renamed"));
+        }
+        let exists = map.continuous_queries().contains_key(id);
+        rows.retain(|row| exists && row.time >= first.nanos());
+        if let Some(protected) = map.protected_windows(*id) {
+            leave_out(protected, rows);
+        }
+        Ok(())
     }
 }
 

@@ -6,18 +6,24 @@ use std::time::Duration;
 
 use meridian_client::Map;
 use meridian_env::{Env, Instant};
-use meridian_influxql::ContinuousQuery;
+use meridian_influxql::{ContinuousQuery, SourceDelete};
 use meridian_proto::v1;
+use meridian_query::Selection;
 use meridian_types::{ContinuousDefinition, DatabaseId, Failure, Mutant, TimeRange, Timestamp};
 
-use super::backlog::{Backlog, Piece};
-use super::piece::PieceOutcome;
+use super::backlog::Backlog;
+use super::piece::{PieceOutcome, Turn};
+use super::progress::QueryProgress;
 use super::ranges::RangeSet;
 use crate::catalogue::QueryDatabases;
 use crate::metrics::ContinuousMetrics;
 
 /// Shortest time between two warnings about one query.
 const WARN_EVERY: Duration = Duration::from_mins(1);
+/// Shortest time between two searches for the ended windows that depend on new rows of the open one.
+const LOOK_AHEAD_EVERY: Duration = Duration::from_secs(30);
+/// Deletes that a query tells apart. Beyond them, it keeps only their times.
+const DELETES_MAX: usize = 1_024;
 
 /// See the module.
 #[derive(Debug)]
@@ -28,7 +34,16 @@ pub(super) struct TrackedQuery {
     /// `None` while the query cannot run.
     databases: Option<QueryDatabases>,
     database_ids: BTreeSet<DatabaseId>,
+    /// Number of the fields of its sources, if its values depend on them.
+    source_fields: usize,
+    /// Windows whose rows have changed, and whose dependents are not in `backlog` yet.
+    changes: Backlog,
     backlog: Backlog,
+    /// The deletes from its sources whose windows may still be in these.
+    deletes: Vec<SourceDelete>,
+    /// True if the last turn was one of `changes`.
+    has_widened: bool,
+    next_look_ahead: Instant,
     /// Time from which `RESAMPLE EVERY` allows the next run of the open window.
     next_resample: Instant,
     /// Start of its last piece.
@@ -48,7 +63,12 @@ impl TrackedQuery {
             query,
             databases: None,
             database_ids: BTreeSet::new(),
+            source_fields: 0,
+            changes: Backlog::new(now),
             backlog: Backlog::new(now),
+            deletes: Vec::new(),
+            has_widened: false,
+            next_look_ahead: now,
             next_resample: now,
             last_turn: now,
             current_at: now,
@@ -64,7 +84,7 @@ impl TrackedQuery {
         self.query = query;
     }
 
-    /// Finds the databases by a map. Returns true if they are others than before, so that all windows are due.
+    /// Finds the databases by a map. Returns true if they have changed so that all windows are due.
     pub(super) fn bind(&mut self, map: &Map, now: Instant, metrics: &ContinuousMetrics) -> bool {
         let found = self.query.clone().and_then(|query| QueryDatabases::find(map, &query));
         if let Err(failure) = &found
@@ -74,72 +94,139 @@ impl TrackedQuery {
         }
         self.databases = found.ok();
         let ids = self.databases.as_ref().map(QueryDatabases::ids).unwrap_or_default();
-        let is_new = ids != self.database_ids;
+        let filling = self.databases.as_ref().zip(self.query.as_ref().ok()).filter(|(_, query)| query.fills_columns());
+        let fields = filling.map_or(0, |(databases, query)| databases.source_fields(map, query));
+        let is_new = ids != self.database_ids || fields != self.source_fields;
         if is_new {
-            self.database_ids = ids;
+            (self.database_ids, self.source_fields) = (ids, fields);
             self.backlog.add([TimeRange::ALL]);
         }
         is_new
     }
 
     /// Replaces the backlog by a saved one.
-    pub(super) fn resume(&mut self, saved: &RangeSet, now: Instant) {
+    pub(super) fn resume(&mut self, saved: &QueryProgress, now: Instant) {
         self.backlog = Backlog::new(now);
-        self.backlog.add(saved.ranges().iter().copied());
+        self.add_changed(saved.backlog.ranges().iter().copied());
+        self.deletes = of_any_series(&saved.deleted);
     }
 
-    /// True if it reads or writes one of these measurements.
-    pub(super) fn uses_any(&self, measurements: &[&str]) -> bool {
-        self.query.as_ref().is_ok_and(|query| measurements.iter().any(|name| query.uses(name)))
+    /// Makes the windows due that have all their rows at `time`, if earlier releases have stored other values.
+    pub(super) fn correct_for_0_6(&mut self, map: &Map, time: Timestamp) {
+        if let (Ok(query), Some(databases)) = (&self.query, &self.databases)
+            && query.corrected_in_0_6().is_some()
+        {
+            self.backlog.add(TimeRange::new(databases.first_intact_window(map, query, time), Timestamp::END));
+        }
     }
 
-    /// Adds the windows that depend on these ranges, which had changed by `time`.
-    pub(super) fn note_changes(&mut self, ranges: &[TimeRange], time: Timestamp) {
-        let Ok(query) = &self.query else { return };
+    /// Adds the windows of rows that had been written into a database by `time`. `None` stands for any measurement.
+    pub(super) fn note_writes(
+        &mut self,
+        database: DatabaseId,
+        measurement: Option<&str>,
+        ranges: &[TimeRange],
+        time: Timestamp,
+    ) {
+        let (Ok(query), Some(databases)) = (self.query.clone(), &self.databases) else { return };
+        let is_read = databases.reads(&query, database, measurement);
+        let is_written = databases.target().id == database && measurement.is_none_or(|name| query.uses(name));
         let first = if Mutant::IgnoreLateRow.is_planted() { time } else { Timestamp::MIN };
-        self.backlog.add(ranges.iter().filter(|range| range.end() > first).filter_map(|range| {
+        let windows = ranges.iter().filter(|range| range.end() > first).filter_map(|range| {
             let (start, _) = query.window_around(range.start().max(first));
-            let (_, end) = query.window_around(range.end().saturating_add(-1));
-            let end = if Mutant::SkipDependentWindow.is_planted() { end } else { query.dependents_end(end) };
-            TimeRange::new(start, end).ok()
-        }));
+            TimeRange::new(start, query.window_around(range.end().saturating_add(-1)).1).ok()
+        });
+        if is_read {
+            self.add_changed(windows);
+        } else if is_written {
+            // No other window depends on a point of the target.
+            self.backlog.add(windows);
+        }
+    }
+
+    /// Adds the windows of deletes from a database that were made by `time`.
+    pub(super) fn note_deletes(&mut self, database: DatabaseId, deletes: &[SourceDelete], time: Timestamp) {
+        for delete in deletes {
+            let Selection { measurement, range, .. } = &delete.selection;
+            self.note_writes(database, measurement.as_deref(), &[*range], time);
+            // Later windows have no points yet, and would keep the delete here for ever.
+            if let (Ok(query), Some(databases)) = (&self.query, &self.databases)
+                && databases.reads(query, database, measurement.as_deref())
+                && let Ok(stored) = TimeRange::new(range.start(), range.end().min(query.window_around(time).1))
+            {
+                let mut delete = delete.clone();
+                delete.selection.range = stored;
+                self.deletes.push(delete);
+            }
+        }
+        if self.deletes.len() > DELETES_MAX {
+            let mut deleted = self.deleted();
+            deleted.coarsen(DELETES_MAX / 2);
+            self.deletes = of_any_series(&deleted);
+        }
+    }
+
+    fn add_changed(&mut self, windows: impl Iterator<Item = TimeRange>) {
+        let looks_around = self.query.as_ref().is_ok_and(|query| query.looks_around());
+        if looks_around && !Mutant::SkipDependentWindow.is_planted() { &mut self.changes } else { &mut self.backlog }
+            .add(windows);
     }
 
     /// Forgets the windows that have expired by `time`. The backlog has all changes from before `polled_at`.
     pub(super) fn advance(&mut self, time: Timestamp, polled_at: Instant) {
         let Ok(query) = &self.query else { return };
         let Some(databases) = &self.databases else { return };
-        self.backlog.expire(databases.first_window(query, time));
-        if self.backlog.is_done_before(query.window_around(time).0) {
+        let (first, open_start) = (databases.first_window(query, time), query.window_around(time).0);
+        self.backlog.expire(first);
+        if self.backlog.is_done_before(open_start) && self.changes.is_done_before(open_start) {
             self.has_caught_up |= polled_at >= self.current_at;
             self.current_at = self.current_at.max(polled_at);
+            self.deletes.retain_mut(|SourceDelete { selection, .. }| {
+                let left = TimeRange::new(selection.range.start().max(open_start), selection.range.end());
+                left.map(|left| selection.range = left).is_ok()
+            });
         }
     }
 
-    /// Starts the next piece, if one is due.
-    pub(super) fn start(&mut self, time: Timestamp, now: Instant) -> Option<(Arc<ContinuousQuery>, Piece)> {
-        let query = self.query.as_ref().ok()?;
-        let databases = self.databases.as_ref()?;
+    /// Starts the next turn, if one is due.
+    pub(super) fn start(&mut self, time: Timestamp, now: Instant) -> Option<(Arc<ContinuousQuery>, Turn)> {
+        let query = Arc::clone(self.query.as_ref().ok()?);
         let (open_start, open_end) = query.window_around(time);
-        let resample = databases.resample_nanos(query).filter(|_| now >= self.next_resample);
+        let resample = self.databases.as_ref()?.resample_nanos(&query).filter(|_| now >= self.next_resample);
         let end = if resample.is_some() { open_end } else { open_start };
-        let piece = self.backlog.start(end, query.window_nanos(), now)?;
-        if let Some(nanos) = resample.filter(|_| piece.range.end() > open_start) {
-            self.next_resample = now + Duration::from_nanos(nanos.unsigned_abs());
-        }
+        let looks_ahead = query.looks_ahead() && now >= self.next_look_ahead;
+        // Both kinds take turns, so that neither starves the other.
+        let turn = [!self.has_widened, self.has_widened].into_iter().find_map(|widens| {
+            if !widens {
+                let piece = self.backlog.start(end, query.window_nanos(), now)?;
+                if let Some(nanos) = resample.filter(|_| piece.range.end() > open_start) {
+                    self.next_resample = now + Duration::from_nanos(nanos.unsigned_abs());
+                }
+                return Some(Turn::Compute { piece, deletes: self.deletes.clone() });
+            }
+            let range =
+                self.changes.start(if looks_ahead { Timestamp::END } else { end }, query.window_nanos(), now)?.range;
+            if range.end() > end {
+                self.next_look_ahead = now + LOOK_AHEAD_EVERY;
+            }
+            let has_deletes = self.deletes.iter().any(|delete| delete.selection.range.overlaps(range));
+            Some(Turn::Widen { range, has_deletes })
+        })?;
+        self.has_widened = matches!(turn, Turn::Widen { .. });
         self.last_turn = now;
-        Some((Arc::clone(query), piece))
+        Some((query, turn))
     }
 
     pub(super) fn finish(&mut self, outcome: Result<PieceOutcome, Failure>, env: &Env, metrics: &ContinuousMetrics) {
-        let PieceOutcome { from, written } = outcome.unwrap_or_else(|panic| {
+        let backlog = if self.has_widened { &mut self.changes } else { &mut self.backlog };
+        let PieceOutcome { from, written, due, .. } = outcome.unwrap_or_else(|panic| {
             // Nothing is known of such a piece, so all of its range has failed.
-            let from = self.backlog.running().map_or(Timestamp::MIN, |piece| piece.range.start());
-            PieceOutcome { from, written: Err(panic) }
+            PieceOutcome::new(backlog.running().map_or(Timestamp::MIN, |piece| piece.range.start()), Err(panic))
         });
         let now = env.clock.now();
         let code = written.as_ref().err().map(|failure| failure.code);
-        self.backlog.finish(from, code, now - self.last_turn, now, &env.rng);
+        backlog.finish(from, code, now - self.last_turn, now, &env.rng);
+        self.backlog.add(due);
         metrics.runs.inc();
         self.last_run = Some(env.clock.wall());
         match written {
@@ -172,6 +259,11 @@ impl TrackedQuery {
         &self.database_ids
     }
 
+    /// Returns the stored database that it writes, unless it cannot run.
+    pub(super) fn target(&self) -> Option<DatabaseId> {
+        self.databases.as_ref().map(|databases| databases.target().id)
+    }
+
     pub(super) fn last_run(&self, definition: &ContinuousDefinition, now: Instant) -> v1::ContinuousRun {
         // A query that was just created or taken over has not shown yet that it is current.
         let lag = self.has_caught_up.then(|| now.saturating_duration_since(self.current_at).as_nanos());
@@ -185,11 +277,11 @@ impl TrackedQuery {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.backlog.running().is_some()
+        self.backlog.running().or(self.changes.running()).is_some()
     }
 
     pub(super) fn is_failing(&self) -> bool {
-        self.databases.is_none() || self.backlog.is_failing()
+        self.databases.is_none() || self.backlog.is_failing() || self.changes.is_failing()
     }
 
     pub(super) fn last_turn(&self) -> Instant {
@@ -200,7 +292,21 @@ impl TrackedQuery {
         self.current_at
     }
 
-    pub(super) fn left(&self) -> RangeSet {
-        self.backlog.left()
+    pub(super) fn left(&self) -> QueryProgress {
+        let mut backlog = self.backlog.left();
+        backlog.add(self.changes.left().ranges().iter().copied());
+        QueryProgress { databases: self.database_ids.clone(), backlog, deleted: self.deleted() }
     }
+
+    fn deleted(&self) -> RangeSet {
+        let mut deleted = RangeSet::default();
+        deleted.add(self.deletes.iter().map(|delete| delete.selection.range));
+        deleted
+    }
+}
+
+/// Returns deletes of which only the times are known.
+fn of_any_series(deleted: &RangeSet) -> Vec<SourceDelete> {
+    let selections = deleted.ranges().iter().filter_map(|range| Selection::builder(*range).build().ok());
+    selections.map(|selection| SourceDelete { selection, is_removal: false }).collect()
 }

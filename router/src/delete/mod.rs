@@ -13,9 +13,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_client::{Cluster, Database, Deletion, Map, Sessions};
 use meridian_env::Context;
+use meridian_influxql::{DeletedMeasurement, check_delete};
 use meridian_query::Selection;
 use meridian_types::metrics::EXEMPLAR_MEASUREMENT;
-use meridian_types::{Access, Code, Failure, Kind, MemoryBudget, RequestId, ShardId, Witness};
+use meridian_types::{Access, Code, Failure, Kind, MemoryBudget, RequestId, ShardId, Witness, split_policy};
 use tracing::Instrument;
 
 use crate::auth::{Authorizer, RequestContext};
@@ -40,6 +41,13 @@ fn described(database: &str, selection: &Selection) -> String {
     });
     let (start, end) = (selection.range.start(), selection.range.end());
     format!("{database}{measurement}, from {start} to {end}{}", conditions.collect::<String>())
+}
+
+/// Refuses a delete from all measurements of a database, if one of them is a rollup of another.
+fn check_rollups(map: &Map, database: &Database) -> Result<(), Failure> {
+    let all = map.measurements(database.id).map(|(name, _)| DeletedMeasurement { stored_as: &database.name, name });
+    let queries = Vec::from_iter(map.continuous_queries().values().cloned());
+    check_delete(&queries, map.policies(), &Vec::from_iter(all))
 }
 
 /// Deletes rows. It shares the request ids and the byte budget of the writes.
@@ -129,6 +137,9 @@ impl DeletePath {
         if !map.is_formed() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
+        if selection.measurement.is_none() && split_policy(name).1.is_empty() && map.policies().0.contains_key(name) {
+            check_rollups(&map, &database)?;
+        }
         let selection = &self.resolve_measurement(context, &map, &database, selection.clone()).await?;
         self.tags.check_no_fields(context, &map, &database, selection).await?;
         self.tags.check_tags(context, &database, TagRequest::Delete(selection)).await?;
@@ -180,7 +191,8 @@ impl DeletePath {
         })
     }
 
-    async fn delete_rows(
+    /// Deletes a selection from every shard, and nothing else. It never counts as a trim.
+    pub(crate) async fn delete_rows(
         &self,
         context: &RequestContext,
         database: &Database,

@@ -1,5 +1,5 @@
 //! Continuous queries over a database of their own, in which nothing is deleted. One rolls up the rows, another its
-//! rollup, and a third looks one window back. All must end equal to a query of the rows.
+//! rollup, and a third looks back across gaps. All must end equal to a query of the rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -151,12 +151,13 @@ impl<'a> Rollups<'a> {
         self.difference_of_steps().await
     }
 
-    /// Likewise for the rollup that looks back. It has a row for each window of `fine` that directly follows another.
+    /// Likewise for the rollup that looks back. It has a row for each window of `fine` that follows another.
     async fn difference_of_steps(&self) -> Checked<Option<String>> {
         let peaks = self.values(&format!("SELECT peak FROM {PLANT}.{}.fine GROUP BY *", self.policy)).await?;
         let stored = self.values(&format!("SELECT step FROM {PLANT}.{}.steps GROUP BY *", self.policy)).await?;
         let step = |((tags, time), peak): (&(String, i64), &i64)| {
-            Some(((tags.clone(), *time), peak - peaks.get(&(tags.clone(), time - SECOND))?))
+            let (_, before) = peaks.range((tags.clone(), i64::MIN)..(tags.clone(), *time)).next_back()?;
+            Some(((tags.clone(), *time), peak - before))
         };
         let computed: BTreeMap<_, _> = peaks.iter().filter_map(step).collect();
         if stored == computed && stored.keys().any(|(_, time)| *time == BORDER) {

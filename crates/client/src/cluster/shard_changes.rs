@@ -1,9 +1,10 @@
 //! Asks the leaders of shards what has changed: the calls behind the change feed and continuous queries. None of them
 //! leaves state on a node, so a caller that stalls holds nothing there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use meridian_env::Context;
 use meridian_proto::v1;
@@ -24,13 +25,15 @@ pub struct ChangedRanges {
     pub ranges: Vec<TimeRange>,
     /// Ranges that cover the other rows, by the `measurement_check` of their measurement.
     pub of_measurements: BTreeMap<u32, Vec<TimeRange>>,
+    /// The encoded selections of the deletes.
+    pub deletes: BTreeSet<Bytes>,
     /// The later position.
     pub positions: ShardPositions,
 }
 
 impl Cluster {
-    /// Returns the data time into which a database was written after a position. Deletes do not count. A shard that
-    /// has another incarnation by now is read from its start.
+    /// Returns the data time into which a database was written after a position, and its deletes. A shard that has
+    /// another incarnation by now is read from its start.
     #[doc(hidden)]
     pub async fn changed_ranges(
         &self,
@@ -50,6 +53,7 @@ impl Cluster {
         let mut changed = ChangedRanges::default();
         for (source, reply) in replies {
             changed.positions.insert(ShardId(source.shard), (Incarnation(source.incarnation), LogIndex(reply.index)));
+            changed.deletes.extend(reply.deletes);
             for range in reply.ranges.into_iter().filter(|_| reply.measurements.is_empty()) {
                 changed.ranges.push(range.try_into()?);
             }

@@ -58,6 +58,12 @@ pub(super) async fn run(args: UpgradeArgs, server: &Server) -> Result<(), CliErr
              unrelated, run `meridian db alter {name} --detach` after the upgrade"
         ));
     }
+    // Clusters before 0.3 have no continuous queries.
+    if (ClusterVersion::V0_3..ClusterVersion::V0_6).contains(&from) && to >= ClusterVersion::V0_6 {
+        for notice in meridian_backup::continuous_notices(&server.session().await?).await? {
+            output::say(&notice);
+        }
+    }
     if !args.yes {
         if !std::io::stdin().is_terminal() {
             let message = "an upgrade needs --yes when stdin is not a terminal";

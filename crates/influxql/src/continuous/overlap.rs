@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use meridian_language::{Name, Pattern, Result, Scalar};
+use meridian_query::{MatchOp, Matcher};
 use meridian_types::{Code, Failure, metrics};
 
 use super::{ContinuousQuery, check, policy_of};
@@ -151,6 +152,19 @@ impl ContinuousQuery {
         these.find(|own| those.iter().any(|that| own.excludes(that))).map(|own| Name::clone(own.tag))
     }
 
+    /// Returns [those conditions](Self::conditions_on_groups) for a scan of the target.
+    pub(super) fn point_conditions(&self) -> Vec<Matcher> {
+        let matcher = |TagCondition { tag, values, is_negated }: TagCondition<'_>| {
+            let values = Vec::from_iter(values.into_iter().map(|value| &**value));
+            if is_negated {
+                Matcher::new(&**tag, MatchOp::NotEq, values[0]).ok()
+            } else {
+                Matcher::one_of(tag, values.into_iter())
+            }
+        };
+        self.conditions_on_groups().into_iter().filter_map(matcher).collect()
+    }
+
     /// Returns conditions that all its points meet.
     fn conditions_on_groups(&self) -> Vec<TagCondition<'_>> {
         let select = &self.statement.select;
@@ -210,7 +224,7 @@ impl ContinuousQuery {
         self.written_measurements().iter().any(|written| may_overlap(written, measurements))
     }
 
-    fn written_measurements(&self) -> Vec<Names> {
+    pub(super) fn written_measurements(&self) -> Vec<Names> {
         match &self.statement.target.measurement {
             Some(name) => vec![Names::One(Name::clone(name))],
             None => self.statement.select.measurements().into_iter().map(|source| source.name.clone()).collect(),

@@ -9,7 +9,8 @@ fn statement(select: &str) -> String {
 }
 
 fn query(select: &str) -> Result<ContinuousQuery, Failure> {
-    ContinuousQuery::parse(&statement(select))
+    let query = ContinuousQuery::parse(&statement(select))?;
+    query.check().map(|()| query)
 }
 
 fn printed(text: &str) -> String {
@@ -59,7 +60,7 @@ fn a_statement_is_printed_in_one_form_which_reads_back() {
 }
 
 #[test]
-fn what_cannot_be_computed_window_by_window_is_refused() {
+fn what_cannot_be_kept_equal_to_its_select_is_refused() {
     for (select, reason) in [
         ("v INTO t FROM m", "needs GROUP BY time"),
         ("v INTO t FROM m GROUP BY time(1h)", "requires at least one aggregate"),
@@ -67,6 +68,17 @@ fn what_cannot_be_computed_window_by_window_is_refused() {
         ("mean(v) INTO t FROM m GROUP BY time(0s)", "longer than 0s"),
         ("average(*) INTO t FROM m GROUP BY time(1h)", "undefined function"),
         ("difference(cumulative_sum(sum(v))) INTO t FROM m GROUP BY time(1h)", "all earlier windows"),
+        ("cumulative_sum(sum(v)) INTO t FROM m GROUP BY time(1h)", "all earlier windows"),
+        ("max(c) INTO t FROM (SELECT cumulative_sum(v) AS c FROM m) GROUP BY time(1h)", "all earlier windows"),
+        ("sum(v) INTO t FROM m, n GROUP BY time(1h)", "several measurements"),
+        ("sum(v) INTO t FROM (SELECT v FROM /m/) GROUP BY time(1h)", "several measurements"),
+        ("sum(v) INTO t FROM m WHERE time > now() - 1h GROUP BY time(1h)", "now()"),
+        ("sum(v) INTO t FROM m WHERE time > '2026-01-01' AND time > now() - 1h GROUP BY time(1h)", "now()"),
+        ("difference(abs(v)) INTO t FROM m GROUP BY time(1h)", "for each row"),
+        ("max(v), w INTO t FROM m GROUP BY time(1h) fill(previous)", "without a function"),
+        ("sum(v) INTO t FROM (SELECT v, w FROM m fill(previous)) GROUP BY time(1h)", "without a function"),
+        ("mean(*) INTO t FROM (SELECT v FROM m) GROUP BY time(1h) fill(0)", "name the columns"),
+        ("sum(v) INTO t FROM m, (SELECT difference(w) AS v FROM m) GROUP BY time(1h), *", "name the tags"),
         ("holt_winters(mean(v), 3, 0) INTO t FROM m GROUP BY time(1h)", "many windows at once"),
         ("moving_average(mean(v), 5000) INTO t FROM m GROUP BY time(1h)", "over the limit of 1000"),
         ("mean(v) INTO t FROM m GROUP BY time(1h) LIMIT 1", "across windows"),
@@ -97,49 +109,26 @@ fn what_cannot_be_computed_window_by_window_is_refused() {
 }
 
 #[test]
-fn a_query_knows_how_far_it_looks_back_and_warns_of_what_has_no_effect() {
-    for (select, look_back, needs_single_windows, warning) in [
-        ("integral(v) INTO t FROM m GROUP BY time(1h)", 0, false, ""),
-        ("derivative(mean(*)), difference(last(v)) INTO t FROM m GROUP BY time(1h)", 1, false, ""),
-        ("moving_average(mean(v), 4) INTO t FROM m GROUP BY time(1h)", 3, true, ""),
-        ("sum(d) INTO t FROM (SELECT difference(v) AS d FROM m) GROUP BY time(1h)", 0, true, "one window"),
-        ("mean(v) INTO t FROM m GROUP BY time(1h) fill(linear)", 0, false, "have no effect"),
-        ("mean(v) INTO t FROM m WHERE time > now() - 10m AND a = 'x' GROUP BY time(1h)", 0, false, "on time"),
-        ("cumulative_sum(difference(last(v))) INTO t FROM m GROUP BY time(1h)", 1, false, "begins anew"),
-        ("sum(d) INTO t FROM (SELECT difference(last(v)) AS d FROM m) GROUP BY time(1h)", 0, true, "never"),
-        ("difference(sum(v)) INTO t FROM m GROUP BY time(1h) fill(0)", 1, true, ""),
-        ("difference(sum(v)) INTO t FROM m GROUP BY time(1h) fill(linear)", 1, false, "have no effect"),
-        ("sum(v) INTO t FROM (SELECT last(v) FROM m) GROUP BY time(1h)", 0, false, "no column"),
-        ("sum(last_v) INTO t FROM (SELECT last(*) FROM m) GROUP BY time(1h)", 0, false, ""),
-        ("sum(last) INTO t FROM (SELECT last(v) FROM m fill(previous)) GROUP BY time(1h)", 0, true, "in a subquery"),
-        ("mean(v) INTO t FROM /^p/ GROUP BY time(1h)", 0, false, "last name"),
+fn a_query_knows_the_whole_windows_that_it_needs_and_warns_only_of_a_missing_column() {
+    for (select, look_back, has_warning) in [
+        ("integral(v) INTO t FROM m", 0, false),
+        ("derivative(mean(*)), difference(last(v)) INTO t FROM m", 1, false),
+        ("moving_average(difference(mean(v)), 4) INTO t FROM m", 4, false),
+        ("sum(d) INTO t FROM (SELECT difference(v) AS d FROM m)", 0, false),
+        ("sum(d) INTO t FROM (SELECT moving_average(last(v), 4) AS d FROM m GROUP BY time(30m))", 2, false),
+        ("sum(v) INTO t FROM (SELECT last(v) FROM m)", 0, true),
+        ("sum(last_v) INTO t FROM (SELECT last(*) FROM m)", 0, false),
     ] {
-        let query = ContinuousQuery::parse(&printed(&statement(select))).expect(select);
-        assert_eq!((query.look_back_windows(), query.needs_single_windows()), (look_back, needs_single_windows));
-        let warnings = String::from_iter(query.warnings());
-        assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{select}: {warnings}");
+        let query = query(&format!("{select} GROUP BY time(1h)")).expect(select);
+        assert_eq!((query.look_back_windows(), query.warning().is_some()), (look_back, has_warning), "{select}");
     }
 }
 
 #[test]
-fn a_subquery_looks_back_if_one_window_gives_it_no_value() {
-    let hourly = "(SELECT last(v) AS x FROM m GROUP BY time(1h), id)";
-    for (hours, subquery, look_back, is_starved) in [
-        (3, "difference(last(v)) AS d FROM m GROUP BY time(1h), id", 2, false),
-        (1, "difference(last(v)) AS d FROM m GROUP BY time(1h), id", 0, true),
-        (3, "moving_average(last(v), 3) AS d FROM m", 2, false),
-        (3, "moving_average(difference(last(v)), 3) AS d FROM m", 2, true),
-        (3, "moving_average(last(v), 3) AS d FROM m GROUP BY time(30m)", 2, false),
-        (3, "difference(last(v)) AS d FROM m GROUP BY time(30m)", 0, false),
-        (3, "difference(v) AS d FROM m", 0, false),
-        (3, &format!("difference(x) AS d FROM {hourly} GROUP BY id"), 2, false),
-        (5_000, "difference(last(v)) AS d FROM m", 1_000, false),
-    ] {
-        let select = format!("SELECT sum(d) INTO t FROM (SELECT {subquery}) GROUP BY time(1h)");
-        let text = format!("CREATE CONTINUOUS QUERY q ON d RESAMPLE FOR {hours}h BEGIN {select} END");
-        let query = ContinuousQuery::parse(&text).expect(&text);
-        assert_eq!((query.look_back_windows(), query.inputs.starves_subquery), (look_back, is_starved), "{text}");
-    }
+fn a_rejected_query_of_an_earlier_release_can_still_be_read_and_renamed() {
+    let query = ContinuousQuery::parse(&statement("cumulative_sum(sum(v)) INTO d.y.t FROM d.a./m/ GROUP BY time(1h)"));
+    let query = query.unwrap();
+    assert!(query.check().is_err() && query.renamed("d", "e").is_some());
 }
 
 #[test]
@@ -176,8 +165,8 @@ fn a_delete_of_old_rows_protects_the_ended_windows_that_depend_on_them() {
     assert_eq!([20, 21, 50].map(|end| cut(sums, end)), [20, 30, 50].map(|end| Some((second(end), true, 1))));
     assert_eq!(cut(sums, 51), Some((second(50), true, 1)), "series with another `b` stay in their groups");
     assert_eq!(cut(&format!("{sums}, b"), 51), None, "it has emptied its groups");
-    let both = "sum(v) INTO t FROM (SELECT v FROM m, n GROUP BY *) GROUP BY time(10s), *";
-    assert_eq!(cut(both, 51), Some((second(50), false, 2)), "the other measurement stays");
+    let both = "sum(v) INTO t FROM (SELECT v FROM a.m, b.m GROUP BY *) GROUP BY time(10s), *";
+    assert_eq!(cut(both, 51), Some((second(50), false, 2)), "the other policy stays");
     let steps = "difference(max(v)) INTO t FROM m GROUP BY time(10s)";
     assert_eq!([21, 41].map(|end| cut(steps, end)), [40, 50].map(|end| Some((second(end), false, 0))));
 }

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_language::{FoundRow, Name};
 use meridian_query::{MatchOp, Matcher, Selection};
-use meridian_types::{ProtectedRange, TimeRange, Timestamp};
+use meridian_types::{Failure, ProtectedRange, TimeRange, Timestamp};
 
-use super::{ContinuousQuery, policy_of};
+use super::steps::StepFinder;
+use super::{ContinuousQuery, ContinuousRun, policy_of};
+use crate::cover::{GroupTags, SeriesFilter};
 use crate::syntax::{MeasurementSource, Names, Select, Source};
 
 /// A delete with longer conditions counts for all series of its measurement.
 const SERIES_BYTES_MAX: usize = 1 << 10;
-
-/// The tags by which a query groups a series, in order.
-type GroupTags = Vec<(Name, Name)>;
+/// Limit on the ranges behind gaps that one trim protects.
+const GAP_RANGES_MAX: usize = 32;
 
 /// A window at which series of a source begin. If the target has other values for them, their older rows were deleted.
 #[derive(Debug)]
@@ -51,11 +52,20 @@ impl ContinuousQuery {
         self.statement.target.measurement.as_deref().unwrap_or(measurement)
     }
 
+    /// True if it reads a measurement of its own target.
+    pub(super) fn reads_target(&self, measurement: &str) -> bool {
+        self.reads(self.target_policy(), Some(measurement))
+    }
+
     /// Returns the query for one of the measurements that it reads.
     #[must_use]
     pub fn restricted_to(&self, measurement: &str) -> Self {
         let mut query = self.clone();
         restrict(&mut query.statement.select, &measurement.into());
+        let select = Select { sources: query.statement.select.sources.clone(), ..self.stepped.select.clone() };
+        if let Ok(stepped) = StepFinder::new(&self.windows, self.times).find(select) {
+            query.stepped = stepped.into();
+        }
         query
     }
 
@@ -63,7 +73,8 @@ impl ContinuousQuery {
     /// Returns `None` if it takes whole groups up to the open window: their new rows then start afresh.
     pub fn cut_by(&self, delete: &Selection, rows: TimeRange, now: Timestamp) -> Option<ProtectedRange> {
         let open_start = self.window_around(now).0;
-        if delete.range.end() > open_start && !self.splits_groups(delete) {
+        // One late row would have a fill replace all later points.
+        if delete.range.end() > open_start && !self.splits_groups(delete) && !self.stepped.fills() {
             return None;
         }
         let end = self.dependents_end(self.window_around(rows.end().saturating_add(-1)).1);
@@ -119,6 +130,21 @@ impl ContinuousQuery {
         Some(ProtectedRange { series, range: TimeRange::new(oldest, starts.range.end()).ok()? })
     }
 
+    /// Returns the end of the last window that depends on the rows before a border, unless there is a gap.
+    fn dependents_end(&self, end: Timestamp) -> Timestamp {
+        // The outermost fill gives nothing to a window that has rows.
+        self.windows_behind(end, self.stepped.windows_back(&|kind| !kind.is_fill || self.has_subquery()))
+    }
+
+    /// Returns the start of the first window that depends on the rows from a border on, unless there is a gap.
+    fn dependents_start(&self, start: Timestamp) -> Timestamp {
+        if self.looks_ahead() { self.window_around(start.saturating_add(-1)).0 } else { start }
+    }
+
+    fn has_subquery(&self) -> bool {
+        self.statement.select.sources.iter().any(|source| matches!(source, Source::Select(_)))
+    }
+
     /// True if a point may be computed both from series that a delete covers and from others.
     fn splits_groups(&self, delete: &Selection) -> bool {
         let select = &self.statement.select;
@@ -128,10 +154,14 @@ impl ContinuousQuery {
             || delete.matchers.iter().any(|matcher| !select.groups_by(matcher.tag()))
     }
 
-    fn group_of(&self, row: &FoundRow) -> GroupTags {
+    /// True if these are the tags of a point, and not those of a finer group in a subquery.
+    pub(super) fn is_own_group(&self, tags: &GroupTags) -> bool {
+        tags.iter().all(|(tag, _)| self.statement.select.groups_by(tag))
+    }
+
+    pub(super) fn group_of(&self, row: &FoundRow) -> GroupTags {
         let mut tags = row.tags.clone();
         tags.retain(|(tag, _)| self.statement.select.groups_by(tag));
-        tags.sort_unstable();
         tags
     }
 
@@ -141,6 +171,31 @@ impl ContinuousQuery {
         let all = Selection::builder(TimeRange::ALL).measurement(name.map(str::to_owned));
         let series = all.clone().matchers(matchers).build().ok().map(|selection| selection.encode());
         series.filter(|series| series.len() <= SERIES_BYTES_MAX).or_else(|| Some(all.build().ok()?.encode()))
+    }
+}
+
+impl ContinuousRun<'_> {
+    /// Returns the windows behind gaps that depend on the rows which a trim is about to take. `cut` are the others.
+    /// Only subqueries need this: afterwards, the target cannot tell that one of their groups had older rows.
+    pub async fn cut_behind_gaps(
+        self,
+        delete: &Selection,
+        cut: TimeRange,
+        now: Timestamp,
+    ) -> Result<Vec<TimeRange>, Failure> {
+        let query = self.query;
+        let rows = TimeRange::new(delete.range.start().max(cut.start()), delete.range.end().min(cut.end()));
+        let Some(rows) = rows.ok().filter(|_| query.has_subquery()) else { return Ok(Vec::new()) };
+        let Some(windows) = query.written(rows) else { return Ok(Vec::new()) };
+        let affected = self.affected(&query.stepped, windows, rows, &SeriesFilter::default()).await?;
+        let behind = affected.into_iter().filter_map(|(tags, range)| {
+            let value = |name: &str| tags.iter().find(|(tag, _)| &**tag == name).map(|(_, value)| value);
+            let is_covered = delete.matchers.iter().all(|one| value(one.tag()).is_none_or(|it| one.matches_value(it)));
+            // A fill that goes on until now has the last value of a series, like all windows that have ended.
+            let end = range.end().min(query.window_around(now).0);
+            TimeRange::new(range.start().max(cut.end()), end).ok().filter(|_| is_covered)
+        });
+        Ok(TimeRange::union(behind.collect()).into_iter().take(GAP_RANGES_MAX).collect())
     }
 }
 

@@ -1,6 +1,5 @@
 //! The area under a curve, window by window. A line between two windows is cut at the end of the earlier one. The areas
-//! are the same for both orders of time. A continuous query keeps only the part of that line in the earlier window,
-//! and only within its `RESAMPLE FOR`, as InfluxDB's last run on that window does.
+//! are the same for both orders of time.
 
 use meridian_language::Scalar;
 use meridian_query::kernels::Moments;
@@ -40,16 +39,6 @@ impl Integral {
     /// Takes the next row in the order of the answer. Returns the area of a window that is complete.
     pub(super) fn add(&mut self, row: InputRow<'_>, window: i64, frame: &TimeFrame) -> Option<Point> {
         let value = row.value.as_float()?;
-        if let Some(last) = self.open.filter(|open| frame.reach.is_some() && open.window != window) {
-            let mut ended = std::mem::replace(self, Self::new(self.unit));
-            self.add(row, window, frame);
-            if frame.is_too_far_ahead(last.window, window) {
-                return ended.finish(frame).next();
-            }
-            ended.latest_time = row.time;
-            ended.extend_to(last, frame);
-            return ended.extend_to(self.open?, frame);
-        }
         self.latest_time = self.latest_time.max(row.time);
         if let Some(open) = self.open.as_mut().filter(|open| open.time == row.time) {
             open.last = value;

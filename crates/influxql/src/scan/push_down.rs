@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use meridian_language::{Kind, Leaf, Name, Result, Scalar};
-use meridian_query::{Aggregate, BORDERS_MAX, Borders, CandidateRule, Plan, PlanHints, Window};
+use meridian_query::{Aggregate, BORDERS_MAX, Borders, CandidateRule, Plan, PlanHints, Predicate, Window};
 use meridian_types::{Duration, FieldType};
 
 use crate::condition::Conditions;
+use crate::cover::Segment;
 use crate::frame::nominal_nanos;
 use crate::functions::Function;
 use crate::math::is_number;
@@ -16,6 +17,7 @@ use crate::row_test::RowFilter;
 use crate::select::SelectPlan;
 use crate::source::{Measurement, failed, split};
 use crate::syntax::ColumnKind;
+use crate::times::Times;
 
 /// Origin of a value in a batch.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -55,12 +57,15 @@ pub(super) struct ScanLayout {
 pub(super) fn plan_scan(
     select: &SelectPlan,
     measurement: &Measurement,
+    segment: Option<&Segment>,
     is_alone: bool,
     ahead: usize,
 ) -> Result<Option<(ScanLayout, Leaf)>> {
     let SelectPlan { prepared, frame, .. } = select;
-    let Ok(range) = frame.with_ahead(ahead).within(select.bounds).range() else { return Ok(None) };
-    let conditions = Conditions::of(select.condition.as_deref(), &measurement.fields)?;
+    let bounds = select.bounds.within(segment.map(|segment| Times::from(segment.range)).unwrap_or_default());
+    let Ok(range) = frame.with_ahead(ahead).within(bounds).range() else { return Ok(None) };
+    let mut conditions = Conditions::of(select.condition.as_deref(), &measurement.fields)?;
+    conditions.pushed.extend(segment.iter().flat_map(|segment| segment.series.matchers()).map(Predicate::Tag));
     let Some(mut layout) = ScanLayout::new(select, measurement, RowFilter::new(&conditions.rest)?)? else {
         return Ok(None);
     };
@@ -108,8 +113,9 @@ fn shard_windows(select: &SelectPlan) -> Option<(Option<Window>, Borders)> {
         return Some((Some(window), Borders::default()));
     }
     // By the widest range, so that either all scans of a measurement fold or none does.
-    let range = frame.with_ahead(*select.prepared.aheads.last()?).range().ok()?;
-    let count = range.end().nanos().checked_sub(frame.times.start?)? / nominal_nanos(windows.every);
+    let covered = frame.cover.as_ref().map(|cover| Times::from(cover.range())).unwrap_or_default();
+    let range = frame.with_ahead(*select.prepared.aheads.last()?).within(covered).range().ok()?;
+    let count = range.end().nanos().checked_sub(frame.times.within(covered).start?)? / nominal_nanos(windows.every);
     if count >= BORDERS_MAX as i64 {
         return None;
     }

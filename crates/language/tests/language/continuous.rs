@@ -1,171 +1,241 @@
-//! The rows that a continuous query writes: they do not depend on its pieces, and only differences are written.
+//! The rows that a continuous query writes: any piece has those of its `SELECT` over all time, and only differences are
+//! written.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Waker};
 
-use meridian_influxql::{ContinuousQuery, ContinuousTask};
+use meridian_influxql::{
+    ContinuousQuery, ContinuousRun, ContinuousTask, InfluxqlQuery, Pending, SourceDelete, TaskOutcome, TaskRunner,
+};
 use meridian_language::{FoundRow, QueryHandle};
 use meridian_query::Selection;
-use meridian_types::{TimeRange, Timestamp};
+use meridian_types::{Failure, TimeRange, Timestamp};
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::script::{WAYS, now};
 use super::world::{Way, World};
 
-/// A clause `RESAMPLE` may stand before a semicolon.
-const SELECTS: [&str; 13] = [
-    "mean(v), count(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), *",
-    "sum(*) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), b",
-    "max(v), w INTO answers.autogen.t FROM answers.autogen.m WHERE a != 'x' GROUP BY time(10s, 3s)",
-    "median(v), last(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a fill(7)",
-    "min(v) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a, b tz('Asia/Kolkata')",
-    "sum(x) INTO answers.autogen.t FROM (SELECT max(v) AS x FROM answers.autogen.m GROUP BY time(5s), *) \
-     GROUP BY time(10s), a",
-    "integral(v), mean(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), * fill(linear)",
-    "difference(last(v)), max(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a fill(previous)",
-    "non_negative_derivative(max(*), 1s) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(5s)",
-    "sum(*) AS \"\" INTO answers.autogen.t FROM answers.autogen./^[mn]$/ GROUP BY time(10s), a",
-    "max(v) INTO answers.autogen.t FROM answers.autogen.m WHERE time > now() - 1s AND a = 'x' GROUP BY time(10s)",
-    "cumulative_sum(difference(max(v))) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a",
-    "RESAMPLE FOR 30s; integral(v) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a",
+/// The rows lie before this second.
+const END: i64 = 400;
+/// The columns and the rest of a `SELECT`. `@` stands for the measurement.
+const SELECTS: [(&str, &str); 30] = [
+    ("mean(v), count(w)", "@ GROUP BY time(10s), *"),
+    ("sum(*)", "@ GROUP BY time(10s), b"),
+    ("max(v), w", "@ WHERE a != 'x' GROUP BY time(10s, 3s)"),
+    ("median(v), last(w)", "@ GROUP BY time(10s), a fill(7)"),
+    ("stddev(v), percentile(w, 30)", "@ GROUP BY time(10s), a fill(previous)"),
+    ("difference(min(v))", "@ GROUP BY time(10s), a, b tz('Europe/Berlin')"),
+    ("sum(x)", "(SELECT max(v) AS x FROM @ GROUP BY time(5s), *) GROUP BY time(10s), a"),
+    ("integral(v), mean(w)", "@ GROUP BY time(10s), * fill(linear)"),
+    ("integral(*)", "@ GROUP BY time(10s), a"),
+    ("integral(v), count(w)", "@ GROUP BY time(10s), * fill(previous)"),
+    ("non_negative_difference(last(v)), max(w)", "@ GROUP BY time(10s), a fill(previous)"),
+    ("non_negative_derivative(max(*), 1s)", "@ GROUP BY time(5s)"),
+    ("mean(*)", "@ GROUP BY time(10s), * fill(previous)"),
+    ("elapsed(count(v), 1s)", "@ WHERE v > 4 GROUP BY time(10s), *"),
+    ("moving_average(mean(v), 3)", "@ GROUP BY time(10s), *"),
+    ("moving_average(non_negative_difference(max(v)), 2)", "@ GROUP BY time(10s), a"),
+    ("difference(max(v) + max(w))", "@ GROUP BY time(10s), b"),
+    ("difference(sum(v))", "@ GROUP BY time(10s), a fill(0)"),
+    ("moving_average(sum(v), 3)", "@ GROUP BY time(10s), a fill(linear)"),
+    ("difference(sum(v)), count(w)", "@ WHERE time >= 95s AND time < 305s GROUP BY time(10s), a"),
+    ("sum(v)", "@ WHERE time >= 95s GROUP BY time(10s), a fill(0)"),
+    ("sum(d)", "(SELECT difference(v) AS d FROM @ GROUP BY *) GROUP BY time(10s), a"),
+    ("sum(d)", "(SELECT difference(v) AS d FROM @ GROUP BY a) WHERE time >= 100s GROUP BY time(10s), *"),
+    ("max(d)", "(SELECT moving_average(v, 3) AS d FROM @ GROUP BY *) GROUP BY time(10s)"),
+    ("sum(d)", "(SELECT derivative(last(v)) AS d FROM @ GROUP BY time(5s), a) GROUP BY time(10s), * fill(0)"),
+    ("sum(e)", "(SELECT integral(v) AS e FROM @ GROUP BY *) GROUP BY time(10s)"),
+    ("integral(p)", "(SELECT v * w AS p FROM @ GROUP BY *) GROUP BY time(10s), *"),
+    ("difference(sum(x))", "(SELECT last(v) AS x FROM @ GROUP BY * fill(previous)) GROUP BY time(10s)"),
+    ("mean(x)", "(SELECT max(v) AS x FROM @ GROUP BY time(5s), * fill(linear)) GROUP BY time(10s), b"),
+    ("difference(max(d))", "(SELECT difference(v) AS d FROM @ GROUP BY *) WHERE d > 0 GROUP BY time(10s)"),
 ];
 
-fn query(select: &str) -> ContinuousQuery {
-    let (resample, select) = select.split_once(';').unwrap_or(("", select));
-    let text = format!("CREATE CONTINUOUS QUERY q ON answers {resample} BEGIN SELECT {select} END");
-    ContinuousQuery::parse(&text).expect(select)
+/// Runs the tasks of a query on rows in memory.
+#[derive(Debug)]
+struct Runner {
+    query: ContinuousQuery,
+    world: World,
+    way: Way,
+    written: OnceLock<BTreeSet<String>>,
+}
+
+impl TaskRunner for Runner {
+    fn run(&self, task: ContinuousTask) -> Pending<'_, TaskOutcome> {
+        let run = self.query.start(task, Arc::new(self.world.clone()), now(), QueryHandle::default());
+        let mut text = Vec::new();
+        let ended = self.world.parts(run, self.way, &mut |part| text.extend(part));
+        let lines = written_lines(&String::from_utf8_lossy(&text));
+        assert!(lines.is_empty() || self.written.set(lines).is_ok(), "only one task writes");
+        let outcome = ended.map(|mut run| TaskOutcome { found: run.take_found(), rows_written: run.rows_written() });
+        Box::pin(std::future::ready(outcome))
+    }
+}
+
+impl Runner {
+    fn new(select: (&str, &str), lines: &str, way: Way) -> Self {
+        // All fields exist from the start, as the router sees to it that a new one has all windows computed.
+        let world = World::load(&format!("m,gone=1 v=1,w=1 0\n{lines}")).without_series_of("gone");
+        Self { query: query(select), world, way, written: OnceLock::new() }
+    }
+
+    fn work(&self) -> ContinuousRun<'_> {
+        ContinuousRun { query: &self.query, runner: self }
+    }
+
+    /// Returns the rounded lines that `SELECT … INTO` writes over all time.
+    fn selected(&self, select: (&str, &str)) -> BTreeSet<String> {
+        let query = InfluxqlQuery { text: text(select), may_change: true, is_strict: true, ..<_>::default() };
+        let end = windows(&self.query, 0, END + 50).end().saturating_add(-1);
+        let run = query.start(Arc::new(self.world.clone()), end, QueryHandle::default()).expect("valid");
+        rounded(&written_lines(&self.world.answer(run, self.way).expect("an answer")))
+    }
+}
+
+fn written_lines(answer: &str) -> BTreeSet<String> {
+    answer.lines().filter(|line| line.starts_with('t')).map(|line| format!("{line}\n")).collect()
+}
+
+/// The last digits of a moving average depend on where its series begins.
+fn rounded(lines: &BTreeSet<String>) -> BTreeSet<String> {
+    let round = |line: &String| {
+        let (head, rest) = line.split_once("moving_average=")?;
+        let (value, time) = rest.split_once(' ')?;
+        Some(format!("{head}moving_average={:.7} {time}", value.parse::<f64>().ok()? + 1e-11))
+    };
+    lines.iter().map(|line| round(line).unwrap_or_else(|| line.clone())).collect()
+}
+
+fn text((columns, rest): (&str, &str)) -> String {
+    format!("SELECT {columns} INTO answers.autogen.t FROM {}", rest.replace('@', "answers.autogen.m"))
+}
+
+fn query(select: (&str, &str)) -> ContinuousQuery {
+    let text = format!("CREATE CONTINUOUS QUERY q ON answers BEGIN {} END", text(select));
+    let query = ContinuousQuery::parse(&text).expect(&text);
+    query.check().expect(&text);
+    query
+}
+
+fn ready<T>(work: impl Future<Output = Result<T, Failure>>) -> T {
+    let Poll::Ready(outcome) = pin!(work).poll(&mut Context::from_waker(Waker::noop())) else { panic!("it waits") };
+    outcome.expect("an outcome")
+}
+
+fn at(second: i64) -> Timestamp {
+    Timestamp::new(second * 1_000_000_000).expect("a valid time")
 }
 
 /// Returns the range between the starts of the windows around two seconds.
 fn windows(query: &ContinuousQuery, start: i64, end: i64) -> TimeRange {
-    let [start, end] = [start, end]
-        .map(|second| query.window_around(Timestamp::new(second * 1_000_000_000).expect("a range of valid times")).0);
-    TimeRange::new(start, end).expect("a range of valid times")
+    TimeRange::new(query.window_around(at(start)).0, query.window_around(at(end)).0).expect("a range")
 }
 
-/// Returns the lines that are written, and the answer.
-fn run(lines: &str, query: &ContinuousQuery, task: ContinuousTask, way: Way) -> (BTreeSet<String>, String) {
-    let world = World::load(lines);
-    let run = query.start(task, Arc::new(world.clone()), now(), QueryHandle::default());
-    let text = world.answer(run, way).expect("an answer");
-    let (answer, written): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with('{'));
-    (written.into_iter().map(|line| format!("{line}\n")).collect(), answer.concat())
+/// Returns the lines that a run on some windows writes.
+fn refresh(select: (&str, &str), lines: &str, way: Way, start: i64, end: i64) -> BTreeSet<String> {
+    let runner = Runner::new(select, lines, way);
+    ready(runner.work().refresh(windows(&runner.query, start, end), &[]));
+    runner.written.into_inner().unwrap_or_default()
+}
+
+fn second_of(line: &str) -> i64 {
+    line.trim_end().rsplit(' ').next().and_then(|second| second.parse().ok()).expect("a time")
 }
 
 fn any_line() -> impl Strategy<Value = String> {
-    let tags = select(&["", ",a=x", ",a=y", ",b=x", ",a=x,b=y", ",a=xx,b=x"][..]);
-    (select(&["m", "m", "m", "n"][..]), tags, select(&["v=", "w=", "w=1,v="][..]), 0..9, 0..90)
-        .prop_map(|(name, tags, fields, value, second)| format!("{name}{tags} {fields}{value} {second}\n"))
+    let tags = select(&["", ",a=x", ",a=y", ",b=x", ",a=x,b=y"][..]);
+    (tags, select(&["v=", "w=", "w=1,v="][..]), 0..9, prop_oneof![0..END, 90_i64..130])
+        .prop_map(|(tags, fields, value, second)| format!("m{tags} {fields}{value} {second}\n"))
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(120))]
+    #![proptest_config(ProptestConfig::with_cases(90))]
 
     #[test]
-    fn pieces_give_the_rows_of_the_whole_and_a_second_run_writes_none(
-        lines in prop::collection::vec(any_line(), 1..30),
-        text in select(&SELECTS[..]),
+    fn pieces_give_the_rows_of_the_select_and_a_second_run_writes_none(
+        lines in prop::collection::vec(any_line(), 1..25),
+        select in select(&SELECTS[..]),
         way in select(&WAYS[..]),
-        border in 0_i64..90,
+        border in prop_oneof![0..END, 90_i64..130],
     ) {
-        let (source, query) = (lines.concat(), query(text));
-        let refresh = |lines: &str, start: i64, end: i64| {
-            // The only such query has windows of 10 s.
-            let step = if query.needs_single_windows() { 10 } else { 1_000 };
-            let (start, end) = if step == 10 { (start / 10 * 10, end / 10 * 10) } else { (start, end) };
-            let pieces = (start..end).step_by(step as usize).map(|from| windows(&query, from, end.min(from + step)));
-            BTreeSet::from_iter(pieces.flat_map(|piece| run(lines, &query, ContinuousTask::Refresh(piece), way).0))
-        };
-        let whole = refresh(&source, -20, 120);
-        prop_assert_eq!(&(&refresh(&source, -20, border) | &refresh(&source, border, 120)), &whole);
+        let source = lines.concat();
+        let pieces = [(-20, border), (border, border + 10), (border + 10, END + 50)];
+        let written = pieces.into_iter().flat_map(|(start, end)| refresh(select, &source, way, start, end));
+        let whole = BTreeSet::from_iter(written);
+        prop_assert_eq!(rounded(&whole), Runner::new(select, &source, way).selected(select));
         // A series with a further tag is not the one that the query writes.
         let strangers = String::from_iter(whole.iter().map(|line| line.replacen(' ', ",z=1 ", 1)));
-        prop_assert_eq!(&refresh(&(source.clone() + &strangers), -20, 120), &whole);
         let lost: BTreeSet<_> = whole.iter().step_by(3).cloned().collect();
         let kept = String::from_iter(&whole - &lost);
-        prop_assert_eq!(refresh(&(source + &strangers + &kept), -20, 120), lost);
+        prop_assert_eq!(refresh(select, &(source + &strangers + &kept), way, -20, END + 50), lost);
+    }
+
+    #[test]
+    fn the_dependents_of_a_row_are_all_windows_that_change_with_it(
+        lines in prop::collection::vec(any_line(), 1..25),
+        row in any_line(),
+        select in select(&SELECTS[..]),
+        is_deleted in any::<bool>(),
+    ) {
+        let [without, with] = [lines.concat(), lines.concat() + &row].map(|all| Runner::new(select, &all, WAYS[0]));
+        let after = if is_deleted { &without } else { &with };
+        let window = after.query.window_around(at(second_of(&row)));
+        let due = ready(after.work().dependents(TimeRange::new(window.0, window.1).unwrap(), is_deleted));
+        // A delete of the last row of a series is a trim.
+        let series = row.split(' ').next();
+        let is_trim = is_deleted && lines.iter().all(|line| line.split(' ').next() != series);
+        for line in without.selected(select).symmetric_difference(&with.selected(select)) {
+            prop_assert!(is_trim || due.contains(at(second_of(line))), "{line} is not in {due:?}");
+        }
     }
 }
 
 #[test]
 fn only_the_fields_that_differ_are_written_and_integers_equal_their_floats() {
-    let query = query(SELECTS[0]);
     let lines = "m v=1,w=1 1\nm v=3,w=1 11\nt mean=1,count=1 0\nt mean=2,count=1 10\n";
-    let (written, answer) = run(lines, &query, ContinuousTask::Refresh(windows(&query, 0, 20)), WAYS[0]);
-    assert_eq!(Vec::from_iter(written), ["t mean=3 10\n"]);
-    assert!(answer.contains(r#""columns":["time","written"],"values":[[0,1]]"#), "{answer}");
+    assert_eq!(Vec::from_iter(refresh(SELECTS[0], lines, WAYS[0], 0, 20)), ["t mean=3 10\n"]);
 }
 
 #[test]
-fn a_run_tells_its_outcome_without_its_answer() {
-    let (query, world) = (query(SELECTS[0]), World::load("m v=1,w=1 1\nm v=3,w=1 11\n"));
-    let ended = |task| {
-        let run = query.start(task, Arc::new(world.clone()), now(), QueryHandle::default());
-        world.parts(run, WAYS[0], &mut drop).expect("an answer")
+fn a_piece_ends_with_the_window_of_the_last_row() {
+    let runner = Runner::new(SELECTS[0], "m,a=x v=1 5\nm,a=y v=1 25\nm w=1 50\nt mean=1 40\n", WAYS[0]);
+    let last = |start, end, has_deletes| ready(runner.work().last_due(windows(&runner.query, start, end), has_deletes));
+    assert_eq!([last(0, 50, false), last(10, 20, false), last(0, 50, true)], [Some(at(30)), None, Some(at(50))]);
+}
+
+#[test]
+fn a_comparison_writes_nothing_and_finds_the_values_that_would_change() {
+    let runner = Runner::new(SELECTS[0], "m v=1 1\nm v=3 11\nm v=5 21\nt mean=1 0\nt mean=2 10\n", WAYS[0]);
+    let found = ready(runner.work().compare(windows(&runner.query, 0, 30)));
+    assert_eq!((Vec::from_iter(found.iter().map(|row| row.time)), runner.written.get()), (vec![at(10)], None));
+}
+
+#[test]
+fn values_without_rows_are_removed_after_a_delete_unless_they_may_be_history() {
+    let source = "m,a=x v=1 1\nm,a=y v=1 1\nm,a=x v=1 41\n";
+    let points = ["x", "y", "old"].map(|a| format!("t,a={a} mean=1 10\nt,a={a} mean=1 20\n")).concat();
+    let runner = Runner::new(SELECTS[0], &format!("{source}{points}t,a=x mean=1,count=1,own=5 40\n"), WAYS[0]);
+    let removal = |deletes: &[SourceDelete]| {
+        let stale = ready(runner.work().refresh(windows(&runner.query, 10, 50), deletes)).stale;
+        let removal = ready(runner.work().removal(&stale));
+        let deleted = removal.deletes.iter().map(|one| (one.range.start(), one.matchers[0].texts().unwrap().join(" ")));
+        let rewritten = removal.rewritten.iter().flat_map(|row| &row.fields).map(|(name, _)| name.to_string());
+        (Vec::from_iter(deleted), Vec::from_iter(rewritten).join(" "))
     };
-    let last = |start, end| ended(ContinuousTask::FindLastRow(windows(&query, start, end))).last_time();
-    assert_eq!((last(0, 30).map(Timestamp::nanos), last(20, 30)), (Some(11_000_000_000), None));
-    assert_eq!(ended(ContinuousTask::Refresh(windows(&query, 0, 30))).rows_written(), 2);
-}
-
-#[test]
-fn the_last_row_is_that_of_any_source() {
-    let query = query("max(v) INTO answers.autogen.:MEASUREMENT FROM answers.autogen./^[mn]/ GROUP BY time(10s)");
-    let lines = "m,a=x v=1 5\nm,a=y v=1 25\nn w=1 37\nn w=1 50\nother v=1 45\n";
-    for way in WAYS {
-        let last = |start, end| run(lines, &query, ContinuousTask::FindLastRow(windows(&query, start, end)), way).1;
-        assert!(last(0, 50).contains("[[37000000000]]") && last(0, 30).contains("[[25000000000]]"), "{}", last(0, 50));
-        assert!(!last(10, 20).contains("values"));
-    }
-}
-
-/// Returns the lines that the windows of the first minute write, each computed by itself.
-fn written(statement: &str, lines: &str) -> String {
-    let query =
-        ContinuousQuery::parse(&format!("CREATE CONTINUOUS QUERY q ON answers {statement} END")).expect("valid");
-    let window = |start| run(lines, &query, ContinuousTask::Refresh(windows(&query, start, start + 10)), WAYS[0]).0;
-    (0..60).step_by(10).flat_map(window).collect()
-}
-
-#[test]
-fn a_window_has_its_own_rows_and_looks_back_as_far_as_it_is_resampled() {
-    let lines = "m v=1 0\nm v=3 5\nm v=7 12\nm v=9 14\nm v=20 40\nm v=22 55\n";
-    let of = |resample: &str, columns: &str, source: &str| {
-        let select = format!("SELECT {columns} AS x INTO answers.autogen.t FROM {source} GROUP BY time(10s)");
-        written(&format!("{resample} BEGIN {select}"), lines)
-    };
-    let raw = "answers.autogen.m";
-    assert_eq!(of("", "integral(v)", raw), "t x=10 0\nt x=16 10\nt x=0 50\n");
-    assert_eq!(of("", "difference(last(v))", raw), "t x=6 10\nt x=2 50\n");
-    assert_eq!(of("RESAMPLE FOR 30s", "difference(last(v))", raw), "t x=6 10\nt x=11 40\nt x=2 50\n");
-    assert_eq!(of("", "moving_average(last(v), 2)", raw), "t x=6 10\nt x=21 50\n");
-    assert_eq!(of("", "sum(d)", &format!("(SELECT difference(v) AS d FROM {raw})")), "t x=2 0\nt x=2 10\n");
-    assert_eq!(of("", "cumulative_sum(difference(last(v)))", raw), "t x=6 10\nt x=2 50\n");
-    let steps = format!("(SELECT difference(last(v)) AS d FROM {raw} GROUP BY time(10s))");
-    assert_eq!(of("", "sum(d)", &steps), "");
-    assert_eq!(of("RESAMPLE FOR 30s", "sum(d)", &steps), "t x=6 10\nt x=2 50\n");
-    assert_eq!(of("RESAMPLE FOR 40s", "sum(d)", &steps), "t x=6 10\nt x=11 40\nt x=2 50\n");
-    assert_eq!(of("RESAMPLE FOR 40s", "difference(sum(d))", &steps), "t x=5 40\nt x=-9 50\n");
-}
-
-#[test]
-fn of_several_measurements_the_last_one_gives_the_value_of_a_point() {
-    let select = "BEGIN SELECT sum(*) AS \"\" INTO answers.autogen.t FROM answers.autogen./^[mn]/ GROUP BY time(10s)";
-    assert_eq!(written(select, "m v=1,w=5 1\nn v=2 2\nm v=3 11\n"), "t v=2,w=5 0\nt v=3 10\n");
-}
-
-#[test]
-fn a_comparison_writes_nothing() {
-    let (query, lines) = (query(SELECTS[0]), "m v=1 1\nm v=3 11\nm v=5 21\nt mean=1 0\nt mean=2 10\n");
-    assert!(run(lines, &query, ContinuousTask::Compare(windows(&query, 0, 30)), WAYS[0]).0.is_empty());
+    assert_eq!(removal(&[]), (vec![(at(40), "x".into())], "mean own".into()));
+    let selection = Selection::builder(windows(&runner.query, 10, 30)).build().unwrap();
+    let (deleted, _) = removal(&[SourceDelete { selection, is_removal: false }]);
+    assert_eq!(deleted, [(at(10), "y".into()), (at(10), "x".into())]);
 }
 
 #[test]
 fn a_trimmed_series_protects_its_group_from_the_oldest_window_on() {
-    let row = |tags: &[(&str, &str)], second: i64| FoundRow {
-        tags: tags.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
-        time: Timestamp::new(second * 1_000_000_000).unwrap(),
+    let row = |tags: &[(&str, &str)], second: i64| {
+        let tags = tags.iter().map(|(name, value)| ((*name).into(), (*value).into()));
+        FoundRow::new(&"m".into(), tags.collect(), at(second).nanos())
     };
     let query = query(SELECTS[1]);
     let first_rows = [row(&[("a", "x"), ("b", "x")], 0), row(&[("a", "y"), ("b", "x")], 45), row(&[("b", "y")], 0)];
