@@ -88,8 +88,6 @@ pub(crate) trait InternalQuery: Send + Sync {
 /// The result of an [`InternalQuery`].
 #[derive(Default, Debug)]
 pub(crate) struct InternalOutcome {
-    /// Time of the last row, if the query looks for that and there is one.
-    pub(crate) last_time: Option<Timestamp>,
     pub(crate) found: Vec<FoundRow>,
     pub(crate) rows_written: u64,
 }
@@ -296,8 +294,7 @@ impl Query for TextQuery {
         }
         *driver.usage.reported_failure.lock() = run.take_reported_failure();
         if let QueryProgram::Internal(_, outcome) = &self.program {
-            let (last_time, rows_written) = (run.last_time(), run.rows_written());
-            *outcome.lock() = InternalOutcome { last_time, found: run.take_found(), rows_written };
+            *outcome.lock() = InternalOutcome { found: run.take_found(), rows_written: run.rows_written() };
         }
         match scans.explanation() {
             Some(text) => driver.send(text.into()).await,
