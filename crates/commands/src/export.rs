@@ -44,7 +44,7 @@ pub struct Args {
     /// Format of the files [default: parquet, or the one that the name of --file has]
     #[arg(long, value_enum)]
     format: Option<ExportFormat>,
-    /// Time zone of CSV timestamps, which include their offset: Europe/Berlin or -05:00 [default: UTC]
+    /// Time zone of --start and --end, and of CSV timestamps: Europe/Berlin or -05:00 [default: UTC]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<OutputZone>,
     /// Unit of Parquet timestamps; Spark and BigQuery need us, which rounds them down
@@ -53,7 +53,7 @@ pub struct Args {
     /// Only this measurement or metric; may be repeated
     #[arg(long = "measurement", value_name = "NAME")]
     measurements: Vec<String>,
-    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31, 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: Option<String>,
     /// End of the range (exclusive)
@@ -82,7 +82,8 @@ Examples:
 
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
-    let range = crate::query::range(args.start.as_deref(), args.end.as_deref(), server.env.clock.wall())?;
+    let zone = args.time_zone.clone().unwrap_or(OutputZone::UTC);
+    let range = crate::query::range_in(args.start.as_deref(), args.end.as_deref(), server.env.clock.wall(), &zone)?;
     let format = args.chosen_format()?;
     let source = ExportSource::connect(server, &args, format, range).await?;
     let tables = source.tables().await?;
@@ -135,8 +136,10 @@ impl Args {
             Some(name) => single_file::format_of(name, self.format)?,
             None => self.format.unwrap_or(ExportFormat::Parquet),
         };
-        if self.time_zone.is_some() && matches!(format, ExportFormat::Parquet | ExportFormat::Lp) {
-            let message = "--time-zone applies only to CSV: Parquet and line protocol count time from 1970";
+        let has_range = self.start.is_some() || self.end.is_some();
+        if self.time_zone.is_some() && !has_range && matches!(format, ExportFormat::Parquet | ExportFormat::Lp) {
+            let message =
+                "--time-zone applies only to CSV, --start and --end: Parquet and line protocol count time from 1970";
             return Err(CliError::usage(message, "leave it out, or use --format csv"));
         }
         if self.precision != ExportPrecision::Ns && format != ExportFormat::Parquet {

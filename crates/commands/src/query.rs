@@ -13,7 +13,7 @@ mod unfulfilled;
 
 use meridian_proto::{ResultRow, v1};
 use meridian_tabular::OutputZone;
-use meridian_types::{Code, Duration, Failure, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
+use meridian_types::{Code, Duration, Failure, TimeError, TimeRange, Timestamp, parse_duration};
 use tonic::Streaming;
 
 use crate::failure::CliError;
@@ -122,7 +122,7 @@ struct Text {
 /// The time range of a query.
 #[derive(Debug, clap::Args)]
 struct Span {
-    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    /// Start of the range (inclusive): 2026-01-31T12:00:00Z, 2026-01-31, 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: Option<String>,
     /// End of the range (exclusive; inclusive for --promql)
@@ -139,7 +139,7 @@ struct Windows {
     /// Window length, such as 10m, 1d or 1mo; by default one window covers the whole range
     #[arg(long, value_name = "SPAN", requires = "computed", value_parser = parse_every)]
     every: Option<WindowLength>,
-    /// Time zone in which times are shown and windows begin, such as Europe/Berlin [default: UTC]
+    /// Time zone of --start and --end, of windows and of shown times, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     time_zone: Option<String>,
     /// Include empty windows; requires --start
@@ -269,10 +269,10 @@ async fn run_query(args: Args, server: &Server) -> Result<(), CliError> {
     let db = args.db.clone().unwrap_or_default();
     let zone = args.windows.time_zone.as_deref().map_or(Ok(OutputZone::UTC), str::parse);
     let zone = zone.map_err(|message| Failure::new(Code::BadQuery, message))?;
-    if let Some(request) = args.ask_request(server.env.clock.wall())? {
+    if let Some(request) = args.ask_request(server.env.clock.wall(), &zone)? {
         return print_answer(server, request, format, &zone).await;
     }
-    let select = args.select(server.env.clock.wall())?;
+    let select = args.select(server.env.clock.wall(), &zone)?;
     let layout = Layout::of(&select).in_zone(zone);
     let mut data = server.data().await?;
     let conditions = v1::CountRequest {
@@ -381,7 +381,7 @@ impl Args {
     }
 
     /// Returns the request for a query as text, if there is one.
-    fn ask_request(&self, now: Timestamp) -> Result<Option<v1::AskRequest>, CliError> {
+    fn ask_request(&self, now: Timestamp, zone: &OutputZone) -> Result<Option<v1::AskRequest>, CliError> {
         let Some((language, text)) = self.text.query() else { return Ok(None) };
         let step = match (&self.span.start, self.windows.every) {
             (None, None) => 0,
@@ -394,9 +394,9 @@ impl Args {
                 return Err(CliError::usage("a range query in PromQL needs --start and --every", help));
             }
         };
-        let start = optional_time(self.span.start.as_deref(), now)?;
+        let start = optional_time(self.span.start.as_deref(), now, zone)?;
         // Both ends of a range go by one clock.
-        let end = optional_time(self.span.end.as_deref(), now)?.or(start.map(|_| now));
+        let end = optional_time(self.span.end.as_deref(), now, zone)?.or(start.map(|_| now));
         Ok(Some(v1::AskRequest {
             database: self.db.clone().unwrap_or_default(),
             language: language.into(),
@@ -412,7 +412,7 @@ impl Args {
         }))
     }
 
-    fn select(self, now: Timestamp) -> Result<v1::Select, CliError> {
+    fn select(self, now: Timestamp, zone: &OutputZone) -> Result<v1::Select, CliError> {
         let aggregate = |a: Aggregate| match a {
             Aggregate::Count => v1::Aggregate::Count,
             Aggregate::Sum => v1::Aggregate::Sum,
@@ -434,7 +434,7 @@ impl Args {
             Some(WindowLength::Months(months)) => (0, months),
             None => (0, 0),
         };
-        let mut range = self.span.range(now)?;
+        let mut range = self.span.range(now, zone)?;
         let steps = self.steps.steps();
         if (self.windows.with_empty || steps.is_some()) && self.span.end.is_none() {
             range = range.and_then(|range| TimeRange::new(range.start(), now).ok());
@@ -475,23 +475,33 @@ fn parse_offset(text: &str) -> Result<i64, TimeError> {
 
 impl Span {
     /// Returns the range in data time; `None` if neither end is given.
-    fn range(&self, now: Timestamp) -> Result<Option<TimeRange>, CliError> {
+    fn range(&self, now: Timestamp, zone: &OutputZone) -> Result<Option<TimeRange>, CliError> {
         if self.start.is_none() && self.end.is_none() {
             return Ok(None);
         }
-        range(self.start.as_deref(), self.end.as_deref(), now).map(Some)
+        range_in(self.start.as_deref(), self.end.as_deref(), now, zone).map(Some)
     }
 }
 
 /// Reads `--start` and `--end`. The range is open at an end that is not given.
 pub(crate) fn range(start: Option<&str>, end: Option<&str>, now: Timestamp) -> Result<TimeRange, CliError> {
-    let start = optional_time(start, now)?.unwrap_or(Timestamp::MIN);
-    let end = optional_time(end, now)?.unwrap_or(Timestamp::END);
+    range_in(start, end, now, &OutputZone::UTC)
+}
+
+/// Like [`range`], for a command with `--time-zone`.
+pub(crate) fn range_in(
+    start: Option<&str>,
+    end: Option<&str>,
+    now: Timestamp,
+    zone: &OutputZone,
+) -> Result<TimeRange, CliError> {
+    let start = optional_time(start, now, zone)?.unwrap_or(Timestamp::MIN);
+    let end = optional_time(end, now, zone)?.unwrap_or(Timestamp::END);
     TimeRange::new(start, end).map_err(bad_time)
 }
 
-fn optional_time(text: Option<&str>, now: Timestamp) -> Result<Option<Timestamp>, CliError> {
-    text.map(|text| parse_time(text, now)).transpose().map_err(bad_time)
+fn optional_time(text: Option<&str>, now: Timestamp, zone: &OutputZone) -> Result<Option<Timestamp>, CliError> {
+    text.map(|text| zone.parse_time(text, now)).transpose().map_err(bad_time)
 }
 
 fn bad_time(error: TimeError) -> CliError {

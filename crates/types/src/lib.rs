@@ -65,7 +65,7 @@ pub use series_settings::{ActiveLimit, RetentionRule, RetentionRuleError, Series
 pub use suggestion::{closest_name, did_you_mean};
 pub use task::{Task, TaskDefinition, TaskProgress, TaskRun, TaskRunStatus, time_ordered_id};
 pub use thinning::{Thinning, ThinningError, ThinningRules};
-pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
+pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time, parse_time_in};
 pub use utc_writer::UtcWriter;
 pub use value::{FieldType, Value, ValueRef};
 pub use version::ClusterVersion;

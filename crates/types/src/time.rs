@@ -2,6 +2,7 @@
 //!
 //! Timers and deadlines do not use these types: `env` has its own instants for them.
 
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 /// Nanoseconds since 1970-01-01 UTC, from 1678-01-01 to 2262-01-01.
@@ -195,6 +196,12 @@ const EPOCH_UNITS: [&str; 4] = ["s", "ms", "us", "ns"];
 /// Parses a time: RFC 3339, a date (midnight UTC), an epoch in s, ms, us or ns (`1700000000s`), `now`, or a time before
 /// now (`-1h`).
 pub fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, TimeError> {
+    parse_time_in(text, now, &TimeZone::UTC)
+}
+
+/// Like [`parse_time`], but a date begins in this zone. Outside UTC, a time of day needs no offset either, unless the
+/// clocks skip or repeat it.
+pub fn parse_time_in(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, TimeError> {
     let bad = || TimeError::NoTime(text.to_owned());
     if text == "now" {
         return Ok(now);
@@ -211,7 +218,7 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, TimeError> {
         return if is_epoch { Timestamp::new(span.nanos()) } else { Err(TimeError::NoSign(text.to_owned())) };
     }
     let is_date = text.len() == 10 && text.bytes().all(|b| b.is_ascii_digit() || b == b'-');
-    let time = if is_date { instant(&format!("{text}T00:00:00Z")) } else { instant(text) };
+    let time = if is_date { start_of_day(text, zone) } else { instant(text).or_else(|| local_time(text, zone)) };
     let nanos = time.ok_or_else(|| without_zone(text).unwrap_or_else(bad))?;
     Timestamp::new(i64::try_from(nanos).map_err(|_| bad())?)
 }
@@ -219,6 +226,16 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp, TimeError> {
 /// Parses RFC 3339 into nanoseconds since 1970.
 fn instant(text: &str) -> Option<i128> {
     text.parse().ok().map(jiff::Timestamp::as_nanosecond)
+}
+
+fn start_of_day(date: &str, zone: &TimeZone) -> Option<i128> {
+    // Where clocks skip midnight, this gives the first time that they show.
+    zone.to_timestamp(format!("{date}T00:00:00").parse().ok()?).ok().map(jiff::Timestamp::as_nanosecond)
+}
+
+fn local_time(text: &str, zone: &TimeZone) -> Option<i128> {
+    without_zone(text).filter(|_| *zone != TimeZone::UTC)?;
+    zone.to_ambiguous_timestamp(text.parse().ok()?).unambiguous().ok().map(jiff::Timestamp::as_nanosecond)
 }
 
 /// Returns an error that suggests the same time in UTC, if only the time zone is missing.
@@ -250,6 +267,24 @@ mod tests {
         }
         for text in ["2026-13-18", "20261218", "2026-12", "12-18-2026", "1700000000", "", "-", "T"] {
             assert!(refused(text).contains("invalid time"), "{text}: {}", refused(text));
+        }
+    }
+
+    #[test]
+    fn a_zone_applies_to_times_without_an_offset() {
+        let read = |text, zone| {
+            let zone = TimeZone::get(zone).expect("a known zone");
+            parse_time_in(text, Timestamp::default(), &zone).ok().map(|time| time.to_string())
+        };
+        for (text, zone, expected) in [
+            ("2026-01-01", "Europe/Oslo", Some("2025-12-31T23:00:00Z")),
+            ("2026-07-01 12:00", "Europe/Oslo", Some("2026-07-01T10:00:00Z")),
+            ("2026-01-01T00:00:00Z", "Europe/Oslo", Some("2026-01-01T00:00:00Z")),
+            ("2026-09-06", "America/Santiago", Some("2026-09-06T04:00:00Z")),
+            ("2026-03-29T02:30:00", "Europe/Oslo", None),
+            ("2026-10-25T02:30:00", "Europe/Oslo", None),
+        ] {
+            assert_eq!(read(text, zone).as_deref(), expected, "{text}");
         }
     }
 

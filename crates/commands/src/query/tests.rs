@@ -163,7 +163,7 @@ struct Line {
 fn select(line: &str) -> Result<v1::Select, CliError> {
     let words = std::iter::once("query").chain(line.split_whitespace());
     let line = <Line as clap::Parser>::try_parse_from(words).expect("understood");
-    line.args.select(Timestamp::new(START).expect("in range"))
+    line.args.select(Timestamp::new(START).expect("in range"), &OutputZone::UTC)
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn bad_times_are_usage_errors() {
 fn promql_times(flags: &str) -> Option<(Option<i64>, Option<i64>, i64)> {
     let words = "query --db d --promql -up".split(' ').chain(flags.split_whitespace());
     let line = <Line as clap::Parser>::try_parse_from(words).ok()?;
-    let request = line.args.ask_request(Timestamp::new(START).expect("in range")).ok()??;
+    let request = line.args.ask_request(Timestamp::new(START).expect("in range"), &OutputZone::UTC).ok()??;
     Some((request.start, request.end, request.step))
 }
 

@@ -1,10 +1,10 @@
-//! The time zone in which `export` and `query` print times.
+//! The time zone in which `export` and `query` print times, and read those of their range.
 
 use std::fmt;
 use std::str::FromStr;
 
 use jiff::tz::{Offset, TimeZone};
-use meridian_types::Timestamp;
+use meridian_types::{TimeError, Timestamp, parse_time_in};
 
 use crate::time::zone::find_zone;
 
@@ -15,6 +15,11 @@ pub struct OutputZone(Option<TimeZone>);
 impl OutputZone {
     /// Prints times with a `Z`.
     pub const UTC: Self = Self(None);
+
+    /// Reads a time that may have no offset.
+    pub fn parse_time(&self, text: &str, now: Timestamp) -> Result<Timestamp, TimeError> {
+        parse_time_in(text, now, self.0.as_ref().unwrap_or(&TimeZone::UTC))
+    }
 
     /// Spells a time in RFC 3339.
     pub fn display(&self, time: Timestamp) -> impl fmt::Display {
