@@ -60,7 +60,7 @@ fn arguments<'a>(arguments: &'a Arguments, known: &mut KnownNames<'a>) -> Result
 
 fn expression<'a>(value: &'a Expression, known: &mut KnownNames<'a>) -> Result<()> {
     match &value.form {
-        Form::Literal(_) | Form::Pattern(_) => Ok(()),
+        Form::Literal(_) | Form::Date(_) | Form::Pattern(_) => Ok(()),
         Form::Name(name) => {
             let is_known = known.meaning(name).is_some() || library::member("", name).is_some();
             if is_known { Ok(()) } else { Err(unknown(name).or_at(value.at)) }

@@ -317,7 +317,7 @@ fn compare(column: &Name, op: CompareOp, literal: Scalar) -> Option<Test> {
 pub(crate) fn mentions(expression: &Expression, name: &str) -> bool {
     let any = |list: &[(Name, Expression)]| list.iter().any(|(_, value)| mentions(value, name));
     match &expression.form {
-        Form::Literal(_) | Form::Pattern(_) => false,
+        Form::Literal(_) | Form::Date(_) | Form::Pattern(_) => false,
         Form::Name(used) => **used == *name,
         Form::Text(parts) | Form::List(parts) => parts.iter().any(|part| mentions(part, name)),
         Form::Dict(pairs) => pairs.iter().any(|(key, value)| mentions(key, name) || mentions(value, name)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use meridian_language::{Budget, Fault, Name, QueryHandle, Result, Scalar};
+use meridian_language::{Budget, Fault, Kind, Name, QueryHandle, Result, Scalar};
 
 use crate::graph::Graph;
 use crate::library::{self, Builtin};
@@ -135,6 +135,7 @@ impl<'g> Machine<'g> {
     fn form(&mut self, form: &Form, scope: &Scope) -> Result<Value> {
         Ok(match form {
             Form::Literal(value) => Value::Scalar(value.clone()),
+            Form::Date(text) => Value::Scalar(library::convert_in(Kind::Time, text, &self.zone)?),
             Form::Pattern(pattern) => Value::Pattern(Arc::clone(pattern)),
             Form::Text(parts) => self.text(parts, scope)?,
             Form::Name(name) => match scope.get(name) {

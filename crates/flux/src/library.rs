@@ -32,7 +32,7 @@ use crate::evaluate::{CallArguments, Machine};
 use crate::steps::{ColumnTest, TableStep};
 use crate::value::{Tables, Value};
 
-pub(crate) use convert::{conversion_of, text_of, to as convert_to};
+pub(crate) use convert::{conversion_of, text_of, to as convert_to, to_in as convert_in};
 pub(crate) use dates::zone;
 pub(crate) use groups::group_stored;
 pub(crate) use rows::SortOrder;

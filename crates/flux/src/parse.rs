@@ -325,6 +325,7 @@ impl<'a> Parser<'a> {
             Token::Int(value) => Form::Literal(Scalar::Int(value)),
             Token::Float(value) => Form::Literal(Scalar::Float(value)),
             Token::Span(value) => Form::Literal(Scalar::Span(value)),
+            Token::Date(text) => Form::Date(Scalar::text(&text)),
             Token::Time(value) => Form::Literal(Scalar::Time(value)),
             Token::Name(name) if name == "true" || name == "false" => Form::Literal(Scalar::Bool(name == "true")),
             Token::Name(name) if KEYWORDS.contains(&&*name) => {

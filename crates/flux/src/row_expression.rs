@@ -157,6 +157,7 @@ fn example(expression: &Expression, type_of: &dyn Fn(&str) -> Option<FieldType>)
         (_, Some((ROW, column))) if **column == *TIME => Value::Scalar(Scalar::Time(0)),
         (_, Some((ROW, column))) => Value::Scalar(scalar(type_of(column).map(example_of_type))),
         (Form::Literal(value), _) => Value::Scalar(value.clone()),
+        (Form::Date(_), _) => Value::Scalar(Scalar::Time(0)),
         (Form::Pattern(pattern), _) => Value::Pattern(Arc::clone(pattern)),
         (Form::Text(_), _) => Value::text(""),
         (Form::Not(_) | Form::Exists(_), _) => Value::Scalar(Scalar::Bool(true)),

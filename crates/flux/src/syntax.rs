@@ -51,7 +51,7 @@ impl Expression {
     /// Returns the expressions directly inside this one, from left to right.
     pub(crate) fn parts(&self) -> Vec<&Self> {
         match &self.form {
-            Form::Literal(_) | Form::Pattern(_) | Form::Name(_) => Vec::new(),
+            Form::Literal(_) | Form::Date(_) | Form::Pattern(_) | Form::Name(_) => Vec::new(),
             Form::Text(list) | Form::List(list) => list.iter().collect(),
             Form::Dict(pairs) => pairs.iter().flat_map(|(key, value)| [key, value]).collect(),
             Form::Record { base, fields } => {
@@ -91,6 +91,8 @@ impl Expression {
 #[derive(Clone, Debug)]
 pub(crate) enum Form {
     Literal(Scalar),
+    /// The text of a date, which begins in the zone of `option location`.
+    Date(Scalar),
     Pattern(Arc<Pattern>),
     /// A string with expressions in it.
     Text(Vec<Expression>),

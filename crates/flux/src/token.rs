@@ -13,6 +13,8 @@ pub(crate) enum Token {
     Span(Span),
     /// Nanoseconds since 1970.
     Time(i64),
+    /// A date without a time of day, as it is written.
+    Date(String),
     /// A string: texts, and between them the places of expressions in the program.
     Text(Vec<Piece>),
     /// A regular expression, without its slashes.
@@ -117,8 +119,9 @@ impl Lexer<'_> {
             let end = rest.find(|c| !is_time(c)).unwrap_or(rest.len());
             let text = rest[..end].trim_end_matches('.');
             if let Ok(time) = meridian_types::parse_time(text, Timestamp::default()) {
+                let token = if text.contains('T') { Token::Time(time.nanos()) } else { Token::Date(text.to_owned()) };
                 self.at += text.len();
-                return Ok(Token::Time(time.nanos()));
+                return Ok(token);
             }
         }
         if rest[digits..].starts_with('.') {
@@ -235,7 +238,7 @@ mod tests {
         );
         assert_eq!(
             of("1970-01-02 1970-01-01T00:00:01Z"),
-            [Token::Time(86_400_000_000_000), Token::Time(1_000_000_000)]
+            [Token::Date("1970-01-02".into()), Token::Time(1_000_000_000)]
         );
         assert_eq!(of("a/2"), [Token::Name("a".into()), Token::Sign("/"), Token::Int(2)]);
         assert_eq!(of(r"=~ /a\/b\d/"), [Token::Sign("=~"), Token::Pattern(r"a/b\d".into())]);

@@ -220,7 +220,8 @@ impl<'t> VectorEvaluator<'t> {
         if let ([(name, column)], []) = (&vectors[..], &constants[..])
             && let Some(kind) = library::conversion_of(function).filter(|_| &***name == "v")
         {
-            return self.compute(&inputs, kind, |_, row| library::convert_to(kind, column.get(row)).ok());
+            let zone = self.machine.zone.clone();
+            return self.compute(&inputs, kind, |_, row| library::convert_in(kind, column.get(row), &zone).ok());
         }
         // Of the built-in functions only those of package math return null.
         let kind = if matches!(function, Value::Builtin(_)) { Kind::Float } else { Kind::Null };

@@ -308,11 +308,11 @@ fn change_times(column: &mut Column, change: impl Fn(i64) -> i64) -> Result<()> 
 }
 
 fn converted(machine: &mut Machine<'_>, arguments: &Arguments, kind: Kind) -> Result<Value> {
-    let name = arguments.builtin.name;
+    let (name, zone) = (arguments.builtin.name, machine.zone.clone());
     changed(machine, arguments, all_but(["_value".into()]), move |mut table| {
         let Some(column) = table.column_mut("_value") else { return Err(no_column(name, "_value", &table)) };
         column.kind = kind;
-        change_values(column, |value| convert::to(kind, value))?;
+        change_values(column, |value| convert::to_in(kind, value, &zone))?;
         Ok(table)
     })
 }

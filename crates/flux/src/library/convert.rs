@@ -1,5 +1,6 @@
 //! Conversions between types, and other functions of single values that need no import.
 
+use jiff::tz::TimeZone;
 use meridian_language::{Fault, Kind, Result, Scalar, Span, wrapping_unsigned};
 
 use super::dates::mean_nanos;
@@ -15,7 +16,7 @@ macro_rules! conversion {
         Builtin {
             name: $name,
             parameters: &["<v"],
-            run: |_, arguments| Ok(Value::Scalar(to($kind, &arguments.value("v")?.clone().scalar()?)?)),
+            run: |m, a| Ok(Value::Scalar(to_in($kind, &a.value("v")?.clone().scalar()?, &m.zone)?)),
         }
     };
 }
@@ -110,6 +111,11 @@ fn display(value: &Value, depth: usize) -> Result<String> {
 
 /// Converts a value to another type.
 pub(crate) fn to(kind: Kind, value: &Scalar) -> Result<Scalar> {
+    to_in(kind, value, &TimeZone::UTC)
+}
+
+/// Like [`to`], with the zone of times that have no offset.
+pub(crate) fn to_in(kind: Kind, value: &Scalar, zone: &TimeZone) -> Result<Scalar> {
     let fails = || Fault::new(format!("{:?} of type {} cannot become a {kind}", value.to_string(), value.kind()));
     Ok(match (kind, value) {
         (_, Scalar::Null) => Scalar::Null,
@@ -140,7 +146,7 @@ pub(crate) fn to(kind: Kind, value: &Scalar) -> Result<Scalar> {
         (Kind::Time, Scalar::Time(value) | Scalar::Int(value)) => Scalar::Time(*value),
         (Kind::Time, Scalar::UInt(value)) => Scalar::Time(i64::try_from(*value).map_err(|_| fails())?),
         (Kind::Time, Scalar::Text(text)) => {
-            let time = meridian_types::parse_time(text, meridian_types::Timestamp::default());
+            let time = meridian_types::parse_time_in(text, meridian_types::Timestamp::default(), zone);
             Scalar::Time(time.map_err(|error| Fault::new(error.to_string()))?.nanos())
         }
         (Kind::Span, Scalar::Span(span)) => Scalar::Span(*span),
