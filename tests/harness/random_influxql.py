@@ -190,7 +190,8 @@ class Statements:
         if self.draw.random() < 0.2:
             return self.subquery()
         text = self.plain_statement()
-        if text.startswith("SHOW") or self.draw.random() < 0.75:
+        # InfluxDB 1.6 keeps the windows of a subquery in UTC.
+        if text.startswith("SHOW") or self.draw.random() < 0.75 or "FROM (" in text:
             return text
         # Where clocks change, InfluxDB has other windows unless they divide the hour or the day.
         is_even = "17m" not in text and "3m)" not in text

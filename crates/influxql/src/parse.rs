@@ -225,9 +225,9 @@ impl Parser {
         let descending = self.order()?;
         let (limit, offset) = (self.count("limit")?, self.count("offset")?);
         let (series_limit, series_offset) = (self.count("slimit")?, self.count("soffset")?);
-        let zone = if self.takes(&["tz"]) { self.zone()? } else { TimeZone::UTC };
+        let zone = if self.takes(&["tz"]) { self.zone()? } else { TimeZone::unknown() };
         self.depth -= 1;
-        let select = Select {
+        let mut select = Select {
             fields,
             sources,
             condition,
@@ -243,6 +243,9 @@ impl Parser {
             series_offset,
             zone,
         };
+        if self.depth == 0 {
+            inherit_zone(&mut select, &TimeZone::UTC);
+        }
         Ok((select, target))
     }
 
@@ -402,6 +405,18 @@ impl Parser {
         self.expect_sign(")")?;
         let unknown = |_| Fault::at(at, format!("unable to find time zone {name}"));
         if name == "UTC" { Ok(TimeZone::UTC) } else { TimeZone::get(&name).map_err(unknown) }
+    }
+}
+
+/// Gives each `SELECT` without `tz()` the zone of the one around it.
+fn inherit_zone(select: &mut Select, outer: &TimeZone) {
+    if select.zone.is_unknown() {
+        select.zone = outer.clone();
+    }
+    for source in &mut select.sources {
+        if let Source::Select(inner) = source {
+            inherit_zone(inner, &select.zone);
+        }
     }
 }
 

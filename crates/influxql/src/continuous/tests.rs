@@ -85,7 +85,7 @@ fn what_cannot_be_kept_equal_to_its_select_is_refused() {
         ("mean(v) INTO t FROM m GROUP BY time(1h), * SLIMIT 1", "across windows"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(7m)) GROUP BY time(1h)", "lie across"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(1m, 1s)) GROUP BY time(1h)", "lie across"),
-        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m) GROUP BY time(1d) tz('Asia/Tokyo')", "lie across"),
+        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m tz('UTC')) GROUP BY time(1d) tz('Asia/Tokyo')", "lie across"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x INTO u FROM m) GROUP BY time(1h)", "subquery takes no INTO"),
         ("mean(v) INTO t FROM (SELECT v FROM m WHERE time > now() - 1d) GROUP BY time(1h)", "leave time out"),
         ("mean(v) INTO t FROM m WHERE mean(v) > 1 GROUP BY time(1h)", "invalid function call"),
