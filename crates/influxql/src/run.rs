@@ -73,6 +73,8 @@ struct InfluxqlRun {
     statements: Enumerate<std::vec::IntoIter<(Range<usize>, Statement)>>,
     current: StatementRun,
     warning: Option<String>,
+    /// Those of the statements that have ended, until they are taken.
+    ended_warnings: Vec<String>,
     /// The scan whose batch is on its way.
     asked: Option<Arc<Leaf>>,
     arrived: Option<ScannedBatch>,
@@ -205,6 +207,7 @@ impl InfluxqlRun {
             statements: statements.into_iter().enumerate(),
             current: StatementRun::None,
             warning: None,
+            ended_warnings: Vec::new(),
             asked: None,
             arrived: None,
             has_rows_left: false,
@@ -390,6 +393,7 @@ impl InfluxqlRun {
 
     fn end(&mut self) {
         self.writer.end(self.warning.as_deref().map_or(ResultEnd::Complete, ResultEnd::Warning));
+        self.ended_warnings.extend(self.warning.take());
         self.current = StatementRun::None;
     }
 }
@@ -453,6 +457,10 @@ impl QueryRun for InfluxqlRun {
 
     fn take_reported_failure(&mut self) -> Option<Failure> {
         self.reported.take()
+    }
+
+    fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.ended_warnings)
     }
 
     fn has_changes(&self) -> bool {

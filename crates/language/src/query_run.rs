@@ -213,6 +213,11 @@ pub trait QueryRun: Send {
         None
     }
 
+    /// Returns the warnings of the statements that have ended since the last call. Not every format has room for them.
+    fn take_warnings(&mut self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// True if any of its statements changes something. Such a query must not read stale data.
     fn has_changes(&self) -> bool {
         false
