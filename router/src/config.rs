@@ -26,7 +26,7 @@ pub struct Config {
     pub auto_create_databases: bool,
     /// Database of Prometheus and OpenTelemetry requests that name none.
     pub prometheus_database: String,
-    /// True if headers such as `X-Scope-OrgID` do not name the database of such requests.
+    /// True if headers such as `X-Scope-OrgID` do not name the database of a request.
     pub ignores_tenant_headers: bool,
     /// Largest request of OpenTelemetry over gRPC, after decompression.
     pub otlp_grpc_bytes: u64,

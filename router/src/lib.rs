@@ -36,15 +36,16 @@ mod clip; // text of a bounded length
 mod config; // settings
 mod consistency; // bounded staleness and sessions
 mod database_limits; // points and queries of each database
+mod idempotency; // request ids from Idempotency-Key
 mod ignored_input; // input that InfluxDB or Prometheus would ignore
 mod jobs; // work of one router at a time
 mod lookup; // look-ups in the map
 mod metrics; // counters and histograms
+mod named_database; // the database that a request names
 mod opaque; // text of tokens and positions
 mod panics; // panics of requests
 mod process; // handles from which services are built
 mod selection; // matchers and deletes of gRPC
-mod tenant; // headers that name the database of metrics
 
 use std::future::Future;
 use std::sync::Arc;

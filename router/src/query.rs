@@ -41,6 +41,7 @@ use crate::auth::{Authorizer, RequestContext};
 use crate::catalogue::CatalogueService;
 use crate::database_limits::{QuerySlot, QuerySlots};
 use crate::delete::DeletePath;
+use crate::idempotency::StatementIds;
 use crate::lookup::database_in;
 use crate::metrics::{Metrics, outcome_of};
 use crate::panics::PanicCatcher;
@@ -225,6 +226,8 @@ struct QueryDriver<'a, T> {
     assumed_tags: AssumedTags,
     /// Slots of the databases that have a limit on queries.
     slots: Vec<QuerySlot>,
+    /// The request ids of the current attempt.
+    ids: StatementIds,
     /// The memory of the current attempt.
     handle: QueryHandle,
     /// False if no newer map could change the answer, so that the catalogue need not be asked.
@@ -248,6 +251,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
             map: CheckedMap::at_hand(&service.panics, &context),
             assumed_tags: AssumedTags::default(),
             slots: Vec::new(),
+            ids: StatementIds::new(&context.caller.key),
             handle: QueryHandle::new(Arc::clone(&service.memory)),
             needs_newest_map: true,
             was_old: false,
@@ -291,6 +295,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
             let lacked_memory = self.handle.was_refused();
             self.note_memory();
             self.handle = QueryHandle::new(Arc::clone(&self.service.memory));
+            self.ids = StatementIds::new(&self.context.caller.key);
             // An answer without parts, and a failure, may come of an old map or of old tags as well.
             if std::mem::take(&mut self.was_old) || !self.is_current().await? {
                 continue;

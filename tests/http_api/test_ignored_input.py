@@ -22,25 +22,22 @@ class Input(InputCase):
         for at, (endpoint, path, headers) in enumerate(
             [
                 ("write_v1", "/write?db=t&precison=s", {}),
-                ("write_v1", "/write?db=t&bucket=other", {}),
-                ("write_v1", "/write?db=t&db=other", {}),
                 ("write_v1", "/write?db=t", {"Content-Encoding": "utf-8"}),
-                ("write_v2", "/api/v2/write?bucket=t&db=other", {}),
-                ("write_v2", "/api/v2/write?bucket=t/autogen&rp=other", {}),
+                ("write_v2", "/api/v2/write?bucket=t&precision=ns&precision=s", {}),
                 (None, "/write?db=t&db=t&rp=&org=o&u=user&p=secret&consistency=all&unknown=", {}),
             ]
         ):
             self.accepted(path, ignored_by=endpoint, content=f"written v=1 {at}", headers=headers)
             self.assertEqual(self.rows("SELECT last(v) FROM written"), [[at, 1]], path)
         self.refused("precision", "/write?db=t&precision=weeks", content="m v=1")
-        self.refused("rp and", "/write?db=t/autogen&rp=other", content="m v=1")
+        self.refused("db and rp", "/write?db=t/autogen&rp=other", content="m v=1")
         self.refused("zstd", "/write?db=t", content="m v=1", headers={"Content-Encoding": "zstd"})
 
     def test_influxql(self):
         expected = self.accepted("/query", params=SELECT).json()
         for more in [{"async": "false"}, {"params": "null"}, {"epoch": "s", "time_format": "rfc3339"}, {"node_id": 1}]:
             self.assertEqual(self.accepted("/query", params=SELECT | more).json(), expected)
-        for more in [{"epoc": "s"}, {"chunk_size": -1}, {"db": ["t", "other"]}]:
+        for more in [{"epoc": "s"}, {"chunk_size": -1}, {"pretty": ["false", "true"]}]:
             for request in [{"params": SELECT | more}, {"data": SELECT | more}]:
                 self.assertEqual(self.accepted("/query", ignored_by="influxql", **request).json(), expected)
         self.accepted("/query", ignored_by="influxql", params={"q": "CREATE DATABASE made", "unknown": 1})
@@ -66,7 +63,7 @@ class Input(InputCase):
             self.assertEqual(answer(FLUX | more), FLUX_ROWS)
         for more in [{"param": {}}, *({"dialect": {key: "'"}} for key in ["quoteChar", "commentPrefix", "unknown"])]:
             self.assertEqual(answer(FLUX | more, ignored_by="flux"), FLUX_ROWS)
-        self.assertEqual(answer(FLUX, params={"bucket": "t"}, ignored_by="flux"), FLUX_ROWS)
+        self.assertEqual(answer(FLUX, params={"bucket": "t"}), FLUX_ROWS)
         in_capitals = {"Query": FLUX["query"], "DIALECT": {"Header": False, "Delimiter": ";"}}
         self.assertEqual(answer(in_capitals), ";_result;0;7\r\n\r\n")
         for name, body in [
@@ -163,10 +160,10 @@ class Input(InputCase):
         ]:
             self.refused("dry_run", "/query?db=doomed&dry_run=true", data={"q": statement})
             self.refused("dry_run", "/query?db=doomed", data={"q": statement, "dry_run": "true"})
-            self.refused("second value", "/query?db=doomed&db=t", data={"q": statement})
+            self.refused("second value", "/query?db=doomed&epoch=s&epoch=ms", data={"q": statement})
         self.assertNotIn(["never"], self.rows("SHOW DATABASES"))
         path = "/api/v2/delete?bucket=doomed"
-        self.refused("rp", f"{path}&rp=week", json=ALWAYS)
+        self.refused("dry_run", f"{path}&dry_run=true", json=ALWAYS)
         self.refused("predicat", path, json=ALWAYS | {"predicat": 'host="a"'})
         self.refused("more than one", path, json=ALWAYS | {"predicate": 'host="a"', "Predicate": ""})
         self.refused("utf-8", path, json=ALWAYS, headers={"Content-Encoding": "utf-8"})

@@ -118,7 +118,7 @@ struct RouterSettings {
     /// Database of Prometheus and OpenTelemetry requests that name none
     #[arg(long, default_value = "prometheus", value_name = "NAME", value_parser = crate::serve::settings::database)]
     prometheus_database: String,
-    /// Do not take the database of metrics from X-Scope-OrgID, THANOS-TENANT or AccountID
+    /// Do not take the database of a request from X-Scope-OrgID, THANOS-TENANT or AccountID
     #[arg(long)]
     ignore_tenant_headers: bool,
     /// Alertmanagers, each of which gets every alert of the rules

@@ -73,7 +73,7 @@ impl Program for Router {
             key: "ignore_tenant_headers",
             shape: Shape::Switch,
             default: Some("false"),
-            help: "Do not take the database of metrics from X-Scope-OrgID, THANOS-TENANT or AccountID",
+            help: "Do not take the database of a request from X-Scope-OrgID, THANOS-TENANT or AccountID",
         },
         Setting {
             key: "alertmanager",

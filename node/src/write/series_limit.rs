@@ -17,7 +17,9 @@ use crate::replicas::Replicas;
 
 /// Refuses a frame with a new series, if its shard takes none.
 pub(super) async fn check(replicas: &Replicas, frame: &v1::ShardFrame) -> Result<(), FailureWithLeader> {
-    let Some(reason) = reason(replicas, ShardId(frame.shard), DatabaseId(frame.database)) else { return Ok(()) };
+    let (shard, database) = (ShardId(frame.shard), DatabaseId(frame.database));
+    let reason = if frame.is_admitted { shortage(replicas, shard) } else { reason(replicas, shard, database) };
+    let Some(reason) = reason else { return Ok(()) };
     let v1::ShardFrame { shard, incarnation, database, deadline_ms, .. } = *frame;
     let request = v1::RefusedSeriesRequest { shard, incarnation, database, frame: frame.frame.clone(), deadline_ms };
     if Box::pin(serve(replicas, request)).await?.series.is_empty() {
@@ -32,9 +34,9 @@ pub(crate) async fn serve(
     request: v1::RefusedSeriesRequest,
 ) -> Result<v1::RefusedSeriesReply, FailureWithLeader> {
     let database = DatabaseId(request.database);
-    if reason(replicas, ShardId(request.shard), database).is_none() {
+    let Some(reason) = reason(replicas, ShardId(request.shard), database) else {
         return Ok(v1::RefusedSeriesReply::default());
-    }
+    };
     let group = replicas.shard(request.shard, request.incarnation).map_err(|failure| (failure, None))?;
     let mut series = new_series(&replicas.process, group.clone(), database, request.frame.clone()).await?;
     if !series.is_empty() {
@@ -43,7 +45,7 @@ pub(crate) async fn serve(
         group.read_index(at).await.map_err(|error| refused((group.spec(), error)))?;
         series = new_series(&replicas.process, group, database, request.frame).await?;
     }
-    Ok(v1::RefusedSeriesReply { series })
+    Ok(v1::RefusedSeriesReply { series, reason: reason.message })
 }
 
 /// Returns the reason why a shard takes no new series of a database, if there is one.
@@ -67,6 +69,10 @@ fn reason(replicas: &Replicas, shard: ShardId, database: DatabaseId) -> Option<F
         );
         return Some(Failure::new(Code::SeriesLimit, message));
     }
+    shortage(replicas, shard)
+}
+
+fn shortage(replicas: &Replicas, shard: ShardId) -> Option<Failure> {
     let (short, shortage) = replicas.running.read().get(&shard)?.memory_shortage()?;
     // A shortage may pass, which the hint tells clients that would otherwise drop their samples.
     Some(Failure::new(Code::SeriesLimit, describe_shortage(short, shortage)).retry_after_ms(5_000))

@@ -11,6 +11,7 @@ use meridian_types::{CertificateRole, Code, Failure, TokenHash};
 
 use crate::clip::clip;
 use crate::consistency::RequestConsistency;
+use crate::idempotency::IdempotencyKey;
 
 const COOKIE_PREFIX: &str = "meridian-token=";
 /// Begins the subprotocol in which a browser sends its token, since a page cannot set the headers of a WebSocket.
@@ -25,6 +26,7 @@ pub(crate) struct Caller {
     pub(crate) has_admin_certificate: bool,
     /// Bound and session of its HTTP headers, once the guard has checked them.
     pub(crate) consistency: Option<Arc<RequestConsistency>>,
+    pub(crate) key: IdempotencyKey,
     /// Origin of the foreign site for which a browser has sent the request, unless that site is allowed.
     foreign_site: Option<String>,
     /// True if the request is the handshake of a WebSocket.
@@ -43,6 +45,7 @@ impl Caller {
             foreign_site: foreign_site(headers, allowed_origins).map(|origin| clip(origin, 200).to_owned()),
             opens_socket: headers.contains_key(header::SEC_WEBSOCKET_KEY),
             consistency: None,
+            key: IdempotencyKey::of(headers),
             peer,
         }
     }
@@ -61,6 +64,7 @@ impl Caller {
             token,
             has_admin_certificate: false,
             consistency: None,
+            key: IdempotencyKey::default(),
             foreign_site: None,
             opens_socket: false,
             is_internal: false,

@@ -1,5 +1,7 @@
 //! `Data.Ask`: queries as text. Converts the request, and the parts of the answer.
 
+use std::sync::Arc;
+
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use meridian_flux::{Dialect, FluxQuery};
 use meridian_influxql::{Format, InfluxqlQuery};
@@ -21,19 +23,31 @@ pub(super) async fn ask(
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
     let (queries, context) = (&call.router.queries, call.context.clone());
+    let mut warnings = Arc::default();
     let parts = match request.language() {
         v1::Language::Sql if request.start.is_none() && request.end.is_none() && request.step == 0 => {
             let answer = queries.query_sql(context, sql_request(request)).await.map_err(|error| error.to_failure())?;
             answer.parts.map_err(|error| error.to_failure()).boxed()
         }
-        _ => match queries.query_text(context, text_query(&call.router, request)?).await? {
-            TextReply::Whole(bytes) => stream::iter([Ok(SqlPart::Data(bytes))]).boxed(),
-            TextReply::Parts(first, rest) => stream::iter(first).map(Ok).chain(rest).map_ok(SqlPart::Data).boxed(),
-        },
+        _ => {
+            let query = text_query(&call.router, request)?;
+            warnings = Arc::clone(&query.warnings);
+            match queries.query_text(context, query).await {
+                Ok(TextReply::Whole(bytes)) => stream::iter([Ok(SqlPart::Data(bytes))]).boxed(),
+                Ok(TextReply::Parts(first, rest)) => {
+                    stream::iter(first).map(Ok).chain(rest).map_ok(SqlPart::Data).boxed()
+                }
+                Err(failure) if warnings.lock().is_empty() => return Err(failure),
+                // The statements before it have run, so their warnings still count.
+                Err(failure) => stream::iter([Err(failure)]).boxed(),
+            }
+        }
     };
     let mut rows_changed = None;
-    Ok(parts.map(Some).chain(stream::iter([None])).filter_map(move |next| {
-        std::future::ready(match next {
+    Ok(parts.map(Some).chain(stream::iter([None])).flat_map(move |next| {
+        let warnings = std::mem::take(&mut *warnings.lock());
+        let warned = (!warnings.is_empty()).then(|| Ok(v1::AskReply { warnings, ..Default::default() }));
+        let reply = match next {
             Some(Ok(SqlPart::Data(part))) => Some(Ok(v1::AskReply { part, ..Default::default() })),
             Some(Ok(SqlPart::Description(_))) => None,
             Some(Ok(SqlPart::End(completion))) => {
@@ -45,7 +59,8 @@ pub(super) async fn ask(
                 let (staleness, session_token) = call.reply_fields();
                 Some(Ok(v1::AskReply { end: true, staleness, session_token, rows_changed, ..Default::default() }))
             }
-        })
+        };
+        stream::iter(warned.into_iter().chain(reply))
     }))
 }
 

@@ -176,7 +176,7 @@ async fn write_rows(
 ) -> Result<WriteSummary, FailedWrite> {
     check_count(request.rows.len())?;
     router.writes.admit_write(context, &request.database).await?;
-    let ids = ids(request.request.as_ref(), request.pending_from)?;
+    let ids = ids(context, request.request.as_ref(), request.pending_from)?;
     let bytes = request.encoded_len();
     let mut held = router.writes.budget.hold();
     held.grow_to(bytes)?;
@@ -190,14 +190,14 @@ async fn delete_rows(
     context: &RequestContext,
     request: v1::DeleteRequest,
 ) -> Result<Vec<Witness>, Failure> {
-    let ids = ids(request.request.as_ref(), request.pending_from)?;
+    let ids = ids(context, request.request.as_ref(), request.pending_from)?;
     let selection = selection(&request)?;
     router.deletes.delete("delete", context, &request.database, selection, ids).await
 }
 
-fn ids(request: Option<&v1::RequestId>, pending_from: u64) -> Result<RequestIds, Failure> {
+fn ids(context: &RequestContext, request: Option<&v1::RequestId>, pending_from: u64) -> Result<RequestIds, Failure> {
     match request {
-        None => Ok(RequestIds::Router),
+        None => context.caller.key.ids(),
         id => Ok(RequestIds::Client { request: request_id(id)?, pending_from }),
     }
 }

@@ -35,11 +35,10 @@ use super::consistency::AdmittedCall;
 use super::query_context;
 use crate::clip::clip;
 use crate::consistency::{ConsistencyRequest, RequestKind};
+use crate::named_database::NamedDatabase;
 use crate::query::{JsonParameters, SqlAnswer, SqlPart};
 use crate::services::Services;
 
-/// Headers that name the database. Clients of InfluxDB 3 use all of them.
-const DATABASE_HEADERS: [&str; 4] = ["database", "bucket", "bucket-name", "iox-namespace-name"];
 /// The status of `CloseSession` that means success.
 const CLOSED: i64 = 1;
 
@@ -62,7 +61,7 @@ struct JsonTicket {
 /// One call, with the database that it names.
 struct FlightCall {
     admitted: AdmittedCall,
-    database: String,
+    database: NamedDatabase,
 }
 
 impl NamedService for FlightService {
@@ -99,8 +98,8 @@ async fn serve(
     if method == "Handshake" {
         return Ok(handshake(headers));
     }
-    let database = DATABASE_HEADERS.iter().find_map(|name| headers.get(*name));
-    let database = database.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned()).unwrap_or_default();
+    let database =
+        NamedDatabase::default().with_headers(&router.config, headers).map_err(|failure| status_of(&failure))?;
     let asked = ConsistencyRequest::from_headers(headers).map_err(|failure| status_of(&failure))?;
     let context = query_context(&router, &request);
     let admitted = AdmittedCall::new(&router, context, asked, RequestKind::Read).await;
@@ -148,14 +147,15 @@ impl FlightCall {
         let ticket = decode::<Wrapped>(ticket)?.content;
         if !ticket.trim_ascii_start().starts_with(b"{") {
             let Typed { name: database, content: command } = decode(ticket)?;
-            self.database = database;
+            self.database.add("the ticket", &database)?;
             let (input, parameters) = input_of(command)?;
             return self.run(input, parameters, false).await;
         }
         let JsonTicket { database, sql_query: text, query_type, params } = serde_json::from_slice(&ticket)
             .map_err(|error| Failure::new(Code::BadRequest, format!("invalid ticket: {error}")))?;
         let parameters = JsonParameters::new(params.as_deref().map(RawValue::get))?;
-        self.database.clone_from(&database);
+        self.database.add("the ticket", &database)?;
+        let database = self.database.name()?;
         match query_type.as_deref() {
             None | Some("sql") => self.run(SqlInput::Statement(text), parameters.for_sql(), false).await,
             Some("influxql") => {
@@ -181,7 +181,7 @@ impl FlightCall {
         let described = self.run(input.clone(), parameters.clone(), true).await?;
         let is_change = described.description.columns.is_empty();
         let [schema, _] = schemas_of(described).await?;
-        let ticket = Typed { name: self.database.clone(), content: descriptor.command.clone() }.encode_to_vec();
+        let ticket = Typed { name: self.database.name()?, content: descriptor.command.clone() }.encode_to_vec();
         let endpoint = (!is_change).then(|| Wrapped { content: wrap(ticket.into()).into() });
         if is_change && executes {
             self.run(input, parameters, false).await?.into_data().try_collect::<Vec<_>>().await?;
@@ -246,7 +246,7 @@ impl FlightCall {
     }
 
     fn request(&self, input: SqlInput, parameters: Parameters, describes_only: bool) -> SqlRequest {
-        let session = SqlSession::of(&self.database);
+        let session = SqlSession::of(&self.database.name_or(""));
         SqlRequest { input, parameters, session, format: AnswerFormat::Arrow, describes_only }
     }
 }

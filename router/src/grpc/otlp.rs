@@ -9,7 +9,7 @@ use axum::http;
 use bytes::Bytes;
 use meridian_dialect::otlp::OtlpEncoding;
 use meridian_proto::status_of;
-use meridian_types::{Code, Failure, Reservation};
+use meridian_types::{Failure, Reservation};
 use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsServiceResponse, metrics_service_server};
 use prost::Message;
 use tonic::body::Body;
@@ -22,8 +22,8 @@ use super::bytes_codec::BytesCodec;
 use super::consistency::AdmittedCall;
 use super::context;
 use crate::consistency::{ConsistencyRequest, RequestKind};
+use crate::named_database::NamedDatabase;
 use crate::services::Services;
-use crate::tenant;
 use crate::write::{is_retryable, write_span};
 
 /// The service. Only calls of its one method, `Export`, pass the guard.
@@ -104,12 +104,8 @@ async fn export(
     held: Reservation,
 ) -> Result<ExportMetricsServiceResponse, Failure> {
     let AdmittedCall { router, context } = call;
-    let named = match request.metadata().get_all("database").iter().collect::<Vec<_>>()[..] {
-        [] => None,
-        [name] => Some(String::from_utf8_lossy(name.as_bytes()).into()),
-        _ => return Err(Failure::new(Code::BadRequest, "the metadata `database` is given twice: give one")),
-    };
-    let database = tenant::database_of(&router.config, request.metadata().as_ref(), named)?;
+    let named = NamedDatabase::default().with_headers(&router.config, request.metadata().as_ref())?;
+    let database = named.name_or(&router.config.prometheus_database);
     let body = request.into_inner();
     let result = router.writes.counted("otlp_grpc", write_span("otlp_grpc", context, &database), async {
         router.writes.admit_samples(context, &database).await?;

@@ -14,10 +14,11 @@ use meridian_proto::v1;
 use meridian_types::Failure;
 
 use super::answer::{failure_json, failure_response};
-use super::openapi::ErrorsV2;
+use super::openapi::{ErrorsV2, PolicyParameter};
 use super::parameters::Parameters;
 use super::write::{bad_request, traceparent};
 use super::{Peer, Shared};
+use crate::config::Config;
 use crate::consistency::{MAX_STALENESS_HEADER, SESSION_HEADER};
 
 /// Text of rows that is made at a time, about. Each row repeats its tags, so one event may become very much of it.
@@ -28,6 +29,7 @@ const CHUNK_BYTES: usize = 1 << 20;
     get, path = "/api/changes", operation_id = "changes", tag = "Databases",
     params(
         ("db" = String, Query, description = "The database, as `NAME` or `NAME/POLICY`."),
+        PolicyParameter,
         ("after" = Option<String>, Query, description = "`now`, which is the default, `start`, or a position."),
         ("measurement" = Option<String>, Query, description = "Limits the feed to one measurement."),
         ("follow" = Option<bool>, Query, description = "If false, the stream ends once it is current."),
@@ -43,7 +45,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 )]
 pub(super) async fn changes(State(router): Shared, Extension(caller): Peer, uri: Uri, headers: HeaderMap) -> Response {
     let context = router.auth.context(caller, router.config.request_timeout(), traceparent(&headers));
-    let opening = async { router.feed.changes(context, parse_request(&uri, &headers)?).await };
+    let opening = async { router.feed.changes(context, parse_request(&router.config, &uri, &headers)?).await };
     let events = match opening.await {
         Ok(events) => events,
         Err(failure) => return failure_response(&failure),
@@ -58,18 +60,15 @@ pub(super) async fn changes(State(router): Shared, Extension(caller): Peer, uri:
     (headers, Body::from_stream(chunks.map(Ok::<_, Infallible>))).into_response()
 }
 
-fn parse_request(uri: &Uri, headers: &HeaderMap) -> Result<v1::ChangesRequest, Failure> {
+fn parse_request(config: &Config, uri: &Uri, headers: &HeaderMap) -> Result<v1::ChangesRequest, Failure> {
     if let Some(name) = [MAX_STALENESS_HEADER, SESSION_HEADER].into_iter().find(|name| headers.contains_key(*name)) {
         return Err(bad_request(format!("{name} has no effect on the change feed, which reads leaders: leave it out")));
     }
-    let parameters = Parameters::of_uri(uri, &["db", "after", "measurement", "follow"])?;
-    if parameters.text("db").is_empty() {
-        return Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into()));
-    }
+    let parameters = Parameters::of_uri(uri, &["db", "bucket", "rp", "after", "measurement", "follow"])?;
     let last_id = headers.get("last-event-id").filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     Ok(v1::ChangesRequest {
-        database: parameters.text("db").to_owned(),
+        database: parameters.database(config, headers)?.required("db")?,
         measurement: Some(parameters.text("measurement")).filter(|name| !name.is_empty()).map(str::to_owned),
         after: last_id.unwrap_or_else(|| parameters.text("after").to_owned()),
         follow: Some(parameters.text("follow").is_empty() || parameters.switch("follow")?),

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Extension, Query, Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use meridian_dialect::delete_predicate;
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher, Selection, SelectionError};
@@ -13,10 +13,10 @@ use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::buckets;
-use super::openapi::ErrorsV2;
 use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
+use super::openapi::{ErrorsV2, PolicyParameter};
 use super::parameters::{JsonKeys, Parameters};
-use super::write::{ids, traceparent};
+use super::write::traceparent;
 use super::{HttpState, Peer, Shared, answer};
 use super::{body, write};
 use crate::auth::{Caller, RequestContext};
@@ -30,33 +30,16 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Parameters of the query string.
-#[derive(Default, Debug, Deserialize, IntoParams)]
+#[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "this type only describes")]
 pub(super) struct Params {
     /// The database, by name or id. Either this or `bucketID` is required.
     #[param(example = "demo")]
     bucket: Option<String>,
     /// The id of the database.
-    #[serde(rename = "bucketID")]
+    #[param(rename = "bucketID")]
     bucket_id: Option<String>,
-}
-
-impl Params {
-    /// Returns the name of the bucket, which is given by name, by id, or by both.
-    async fn database(self, router: &HttpState, context: &RequestContext) -> Result<String, Failure> {
-        match [self.bucket, self.bucket_id].map(|given| given.filter(|text| !text.is_empty())) {
-            [None, None] => Err(write::bad_request("the query names no database: add bucket=NAME".into())),
-            [Some(bucket), None] => buckets::name_of(router, context, bucket, Access::Delete).await,
-            [bucket, Some(id)] => {
-                let name = buckets::name_of_id(router, context, &id, Access::Delete).await?;
-                let map = router.cluster.map();
-                if bucket.is_some_and(|bucket| map.policies().find(&bucket) != map.policies().find(&name)) {
-                    return Err(write::bad_request("bucket and bucketID name different buckets: give one".into()));
-                }
-                Ok(name)
-            }
-        }
-    }
 }
 
 /// JSON body of the request.
@@ -119,33 +102,21 @@ impl From<DeleteBodyError> for Failure {
 /// Deletes rows, as InfluxDB 2 does.
 #[utoipa::path(
     post, path = "/api/v2/delete", operation_id = "delete", tag = "Write",
-    params(Params, IdempotencyHeader, GzipHeader, TraceHeader), request_body = DeleteBody,
+    params(Params, PolicyParameter, IdempotencyHeader, GzipHeader, TraceHeader), request_body = DeleteBody,
     responses((status = 204, description = "The rows are deleted."), ErrorsV2),
 )]
-pub(super) async fn v2(
-    State(router): Shared,
-    Extension(caller): Peer,
-    params: Result<Query<Params>, QueryRejection>,
-    request: Request,
-) -> Response {
-    match delete(&router, caller, params, request).await {
+pub(super) async fn v2(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
+    match delete(&router, caller, request).await {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         Err(failure) => answer::failure_response(&failure),
     }
 }
 
-async fn delete(
-    router: &HttpState,
-    caller: Arc<Caller>,
-    params: Result<Query<Params>, QueryRejection>,
-    request: Request,
-) -> Result<(), Failure> {
-    let Query(params) = params.map_err(|error| write::bad_request(error.body_text()))?;
-    Parameters::of_uri(request.uri(), &["bucket", "bucketID"])?;
+async fn delete(router: &HttpState, caller: Arc<Caller>, request: Request) -> Result<(), Failure> {
     let (parts, body) = request.into_parts();
-    let ids = ids(&parts.headers)?;
+    let ids = caller.key.ids()?;
     let context = router.auth.context(caller, router.config.request_timeout(), traceparent(&parts.headers));
-    let database = params.database(router, &context).await?;
+    let database = database_of(router, &context, &parts).await?;
     let mut unknown = IgnoredInput::default();
     let (body, _held) = body::read_json(router, &context, &parts.headers, body, &mut unknown).await?;
     unknown.refuse(&[])?;
@@ -155,6 +126,21 @@ async fn delete(
         Err(failure) if failure.code == Code::NoMeasurement => Ok(()),
         other => other.map(drop),
     }
+}
+
+/// Returns the name of the bucket, which is given by name, by id, or by both.
+async fn database_of(router: &HttpState, context: &RequestContext, parts: &Parts) -> Result<String, Failure> {
+    let parameters = Parameters::of_uri(&parts.uri, &["bucket", "bucketID", "db", "rp"])?;
+    let named = parameters.database(&router.config, &parts.headers)?;
+    let Some(id) = parameters.given("bucketID") else {
+        return buckets::name_of(router, context, named.required("bucket")?, Access::Delete).await;
+    };
+    let name = buckets::name_of_id(router, context, id, Access::Delete).await?;
+    let map = router.cluster.map();
+    if map.policies().find(&named.name_or(&name)) != map.policies().find(&name) {
+        return Err(write::bad_request("bucket or rp, and bucketID name different buckets: give one".into()));
+    }
+    Ok(name)
 }
 
 /// Converts a body into a selection.

@@ -16,18 +16,19 @@ use utoipa::ToSchema;
 
 use super::answer::failure_response;
 use super::openapi::ErrorsV2;
-use super::openapi::headers::{GzipHeader, TraceHeader};
+use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
 use super::parameters::{JsonKeys, KnownParameters, Parameters};
 use super::write::{bad_request, traceparent};
 use super::{HttpState, Peer, Shared, body};
 use crate::auth::Caller;
 use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
+use crate::named_database::NamedDatabase;
 use crate::query::{TextQuery, TextReply, reserve_json};
 
 /// Any node gives the same rows.
 const PARAMETERS: KnownParameters<'_> =
-    KnownParameters { used: &["explain", "read_only"], inert: &["node_id"], refused: &[] };
+    KnownParameters { used: &["explain", "read_only", "db", "bucket", "rp"], inert: &["node_id"], refused: &[] };
 /// Keys of a request that cannot change its rows. The first two are other forms of the program, over which `query` has
 /// precedence. The others are wishes for an answer without rows.
 const INERT_KEYS: [&str; 4] = ["ast", "spec", "PreferNoContent", "PreferNoContentWithError"];
@@ -140,6 +141,7 @@ fn check_choices(key: &str, values: &[String], choices: &[&str]) -> Result<(), F
     params(
         ("explain" = Option<bool>, Query, description = "Answers with the plan."),
         ("read_only" = Option<bool>, Query, description = "Makes `to()` fail, before it writes."),
+        IdempotencyHeader,
         GzipHeader,
         TraceHeader,
     ),
@@ -177,6 +179,7 @@ async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) 
     let mut parameters = Parameters::ignoring_unknown(&parts.uri, PARAMETERS)?;
     let (body, mut held) = body::read_form(router, &context, &parts.headers, body, &mut parameters.ignored).await?;
     let (query, now) = parse(&parts.headers, &body, &mut parameters.ignored, &mut held)?;
+    check_bucket(&parameters.database(&router.config, &parts.headers)?, &query)?;
     let explains = parameters.switch("explain")?;
     router.ignored_input.note("flux", &context.caller, &parameters.ignored);
     let dialect = query.dialect.clone();
@@ -184,6 +187,16 @@ async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) 
     let body = body_of(router.queries.query_text(context, query).await?, dialect);
     let content_type = if explains { "text/plain; charset=utf-8" } else { "text/csv; charset=utf-8" };
     Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
+}
+
+/// A program names its own buckets, so a request may only repeat one of them.
+fn check_bucket(named: &NamedDatabase, query: &FluxQuery) -> Result<(), Failure> {
+    let name = named.name()?;
+    let is_in = |text: &str| text.contains(&format!("\"{name}\"")) || text.contains(&format!("\"{name}/"));
+    if name.is_empty() || is_in(&query.text) || is_in(&query.params.to_string()) || is_in(&query.options.to_string()) {
+        return Ok(());
+    }
+    named.refuse(&format!("name the bucket in the program, as from(bucket: {:?})", clip(&name, 200)))
 }
 
 /// Reads the query of a body, which is JSON or the program itself, and the time that it gives for `now()`.

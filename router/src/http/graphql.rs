@@ -34,6 +34,7 @@ use crate::auth::RequestContext;
 use crate::budget::{counted, parsed_bytes};
 use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
+use crate::named_database::NamedDatabase;
 
 /// Mistakes of an invalid document that are reported.
 const ERRORS_MAX: usize = 20;
@@ -156,6 +157,7 @@ async fn read_request(
     request: Request,
 ) -> Result<(GraphqlRequest, Reservation), Failure> {
     let (parts, body) = request.into_parts();
+    NamedDatabase::default().with_headers(&router.config, &parts.headers)?.refuse("name the database in the query")?;
     if parts.method != Method::POST {
         let held = router.budget.queries.reserve(parsed_bytes(parts.uri.query().map_or(0, str::len)))?;
         return Ok((request_in(&parts.uri)?, held));

@@ -55,6 +55,11 @@ pub(super) async fn guard(router: &HttpState, rule: Rule, mut request: Request, 
 
 /// Runs the handler under the request's bound and in its session.
 async fn run_handler(router: &HttpState, rule: Rule, mut caller: Caller, mut request: Request, next: Next) -> Response {
+    if rule.refuses_key
+        && let Err(failure) = caller.key.refuse("this request")
+    {
+        return refusal(rule.errors, request.headers(), failure);
+    }
     if let Some(kind) = rule.consistency {
         let asked = ConsistencyRequest::from_headers(request.headers());
         let admitted = async { admit_consistency(&router.cluster, &router.config, asked?, kind).await };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{Uri, header};
+use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::Either;
 use futures::{Stream, StreamExt, stream};
@@ -32,7 +32,9 @@ use super::{HttpState, Peer, Shared};
 use crate::auth::{Caller, secret};
 use crate::budget::RouterBudget;
 use crate::clip::clip;
+use crate::config::Config;
 use crate::grpc;
+use crate::named_database::DATABASE_PARAMETERS;
 
 /// Imports that a router runs at a time. Each may take as much memory as a statement in SQL.
 pub(super) const IMPORTS_MAX: usize = 2;
@@ -44,8 +46,7 @@ const SUPERVISE_EVERY: Duration = Duration::from_millis(10);
 const PRINTED_BYTES_MAX: u64 = 16 << 20;
 
 /// Parameters that become the flag of the same name. None of them names a file or a server.
-const VALUES: [&str; 20] = [
-    "db",
+const VALUES: [&str; 19] = [
     "format",
     "precision",
     "measurement",
@@ -98,13 +99,14 @@ impl utoipa::IntoParams for ImportParameters {
         let parameter = |name: &str, kind: Type| {
             let description = match name {
                 "name" => "Name of the file, which suggests its format and its measurement.".to_owned(),
+                "rp" => "The retention policy, if not the default one.".to_owned(),
                 _ => format!("As `meridian import --{}`.", name.replace('_', "-")),
             };
             let required = if name == "db" { Required::True } else { Required::False };
             let builder = Parameter::builder().name(name).parameter_in(ParameterIn::Query).required(required);
             builder.description(Some(description)).schema(Some(Object::with_type(kind))).build()
         };
-        let values = ["name"].iter().chain(&VALUES).map(|name| parameter(name, Type::String));
+        let values = ["name", "db", "rp"].iter().chain(&VALUES).map(|name| parameter(name, Type::String));
         values.chain(SWITCHES.map(|name| parameter(name, Type::Boolean))).collect()
     }
 }
@@ -112,7 +114,7 @@ impl utoipa::IntoParams for ImportParameters {
 /// Starts a worker, and returns its events. Dropping them kills it.
 async fn start(router: &HttpState, caller: Arc<Caller>, request: Request) -> Result<Body, Failure> {
     let (parts, body) = request.into_parts();
-    let (database, job) = parse_job(&parts.uri)?;
+    let (database, job) = parse_job(&router.config, &parts.uri, &parts.headers)?;
     let context = router.auth.context(Arc::clone(&caller), IMPORT_TIMEOUT, None);
     router.auth.authorize(&caller, &[Access::Write], &router.cluster.map(), &database)?;
     let workers = router.env.import_workers.as_ref();
@@ -203,22 +205,21 @@ fn error_event(code: Code, cause: &str, help: &str) -> String {
 }
 
 /// Returns the database, and the job without its file and its token.
-fn parse_job(uri: &Uri) -> Result<(String, ImportJob), Failure> {
-    let parameters = Parameters::of_uri(uri, &[&["name"][..], &VALUES, &SWITCHES].concat())?;
-    let database = parameters.given("db");
-    let database =
-        database.ok_or_else(|| bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into()))?;
+fn parse_job(config: &Config, uri: &Uri, headers: &HeaderMap) -> Result<(String, ImportJob), Failure> {
+    let parameters = Parameters::of_uri(uri, &[&["name"][..], &DATABASE_PARAMETERS, &VALUES, &SWITCHES].concat())?;
+    let database = parameters.database(config, headers)?.required("db")?;
     let name = parameters.given("name").unwrap_or("upload");
     if matches!(name, "-" | "." | "..") || name.contains(['/', '\0']) {
         return Err(bad_request(format!("invalid file name {:?}: use one such as data.csv", clip(name, 100))));
     }
     let flag = |name: &str| format!("--{}", name.replace('_', "-"));
     let with_value = |name: &&str| Some(format!("{}={}", flag(name), parameters.given(name)?));
-    let mut flags = Vec::from_iter(VALUES.iter().filter_map(with_value));
+    let mut flags = vec![format!("--db={database}")];
+    flags.extend(VALUES.iter().filter_map(with_value));
     for switch in SWITCHES {
         flags.extend(parameters.switch(switch)?.then(|| flag(switch)));
     }
-    Ok((database.to_owned(), ImportJob { name: name.to_owned(), flags, ..<_>::default() }))
+    Ok((database, ImportJob { name: name.to_owned(), flags, ..<_>::default() }))
 }
 
 /// Returns the lines that a worker prints, until it ends or has printed too much.

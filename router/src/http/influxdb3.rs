@@ -17,8 +17,8 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::answer::{BodyV1, add_retry_after, failure_status};
 use super::influxql::cut;
-use super::openapi::ErrorsV3;
-use super::openapi::headers::TraceHeader;
+use super::openapi::headers::{IdempotencyHeader, TraceHeader};
+use super::openapi::{ErrorsV3, PolicyParameter};
 use super::parameters::Parameters;
 use super::write::{bad_request, traceparent};
 use super::{HttpState, Peer, Shared, body};
@@ -73,7 +73,8 @@ pub(super) struct DatabaseRequest {
 /// Runs a statement in SQL.
 #[utoipa::path(
     method(get, post), path = "/api/v3/query_sql", operation_id = "query_sql", tag = "Query",
-    params(QueryRequest, TraceHeader), request_body(content = Option<QueryRequest>),
+    params(QueryRequest, PolicyParameter, IdempotencyHeader, TraceHeader),
+    request_body(content = Option<QueryRequest>),
     responses((status = 200, description = "The rows.", content(
         (Vec<Object> = "application/json"), (String = "application/jsonl"), (String = "text/csv"),
         (String = "text/plain"), ("application/vnd.apache.parquet"),
@@ -86,7 +87,8 @@ pub(super) async fn sql(State(router): Shared, Extension(caller): Peer, request:
 /// Runs a statement in InfluxQL, and answers with one table.
 #[utoipa::path(
     method(get, post), path = "/api/v3/query_influxql", operation_id = "query_influxql", tag = "Query",
-    params(QueryRequest, TraceHeader), request_body(content = Option<QueryRequest>),
+    params(QueryRequest, PolicyParameter, IdempotencyHeader, TraceHeader),
+    request_body(content = Option<QueryRequest>),
     responses((status = 200, description = "The rows.", content(
         (Vec<Object> = "application/json"), (String = "application/jsonl"), (String = "text/csv"),
         (String = "text/plain"), ("application/vnd.apache.parquet"),
@@ -159,14 +161,23 @@ pub(super) async fn create_database(State(router): Shared, Extension(caller): Pe
     ),
     responses((status = 200, description = "It is dropped."), ErrorsV3),
 )]
-pub(super) async fn drop_database(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {
+pub(super) async fn drop_database(
+    State(router): Shared,
+    Extension(caller): Peer,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
     let dropped = async {
         let parameters = Parameters::of_uri(&uri, &["db", "hard_delete_at"])?;
         if !matches!(parameters.text("hard_delete_at"), "" | "now" | "default") {
             return Err(bad_request("hard_delete_at must be now or default; see `db alter --drop-grace`".into()));
         }
+        // A header alone drops nothing, since a proxy may have added it.
         let name =
             parameters.given("db").ok_or_else(|| bad_request("the request names no database: add db=NAME".into()))?;
+        if parameters.database(&router.config, &headers)?.name()? != name {
+            return Err(bad_request("a header names a retention policy, and db does not: leave it out".into()));
+        }
         let context = router.auth.context(caller, router.config.request_timeout(), None);
         if parameters.text("hard_delete_at") == "now" {
             let map = router.cluster.refresh(&context).await?;
@@ -198,15 +209,17 @@ async fn answer(
     // `params` stays a text, so no tree is made of the body.
     let (body, mut held) =
         body::read_form(router, &context, &parts.headers, body, &mut IgnoredInput::default()).await?;
-    let url = Parameters::of_uri(&parts.uri, &["db", "q", "params", "format", "read_only"])?;
+    let url = Parameters::of_uri(&parts.uri, &["db", "bucket", "rp", "q", "params", "format", "read_only"])?;
     let sent: QueryRequest = if body.is_empty() { QueryRequest::default() } else { from_json(&body)? };
-    let [database, text, format] = [(sent.db, "db"), (sent.q, "q"), (sent.format, "format")]
+    let [text, format] = [(sent.q, "q"), (sent.format, "format")]
         .map(|(value, name)| value.or_else(|| url.given(name).map(str::to_owned)));
     let text = text.ok_or_else(|| bad_request("the request has no statement: add q".into()))?;
     let parameters = JsonParameters::new(sent.params.as_deref().map(RawValue::get).or(url.given("params")))?;
     let (media_type, format) = format_of(format.as_deref(), &parts.headers)?;
     let may_change = parts.method == Method::POST && !url.switch("read_only")? && sent.read_only != Some(true);
-    let database = database.unwrap_or_default();
+    let mut named = url.database(&router.config, &parts.headers)?;
+    named.add("db in the body", &sent.db.unwrap_or_default())?;
+    let database = named.name()?;
     let read_only_because =
         (!may_change).then(|| "the request is read-only: send it by POST, without read_only".to_owned());
     let session = SqlSession { read_only_because, ..SqlSession::of(&database) };

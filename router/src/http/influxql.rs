@@ -15,7 +15,7 @@ use meridian_types::{Code, Failure, Kind, Reservation};
 
 use super::answer::{BodyV1, failure_status};
 use super::openapi::InfluxqlErrors;
-use super::openapi::headers::TraceHeader;
+use super::openapi::headers::{IdempotencyHeader, TraceHeader};
 use super::openapi::influxql::{InfluxqlAnswer, InfluxqlParameters};
 use super::parameters::{KnownParameters, Parameters, form_pairs};
 use super::write::{bad_request, traceparent};
@@ -31,6 +31,7 @@ const PARAMETERS: KnownParameters<'_> = KnownParameters {
     used: &[
         "q",
         "db",
+        "bucket",
         "rp",
         "epoch",
         "time_format",
@@ -52,7 +53,7 @@ const PARAMETERS: KnownParameters<'_> = KnownParameters {
 /// Each statement needs the role for what it does. Send changes by `POST`, whose form may also be multipart.
 #[utoipa::path(
     method(get, post), path = "/query", operation_id = "influxql", tag = "Query",
-    params(InfluxqlParameters, TraceHeader),
+    params(InfluxqlParameters, IdempotencyHeader, TraceHeader),
     responses(
         (status = 200, description = "The results, in the format that `Accept` asks for. Each may have an `error`.",
             content(
@@ -103,6 +104,8 @@ async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) 
     };
     let mut parameters = parameters.with_pairs(form, PARAMETERS)?;
     let mut query = parse(&mut parameters, &parts.headers, &parts.method, &mut held)?;
+    let named = parameters.database(&router.config, &parts.headers)?;
+    (query.database, query.policy) = (named.database().to_owned(), named.policy().to_owned());
     query.may_change &= !is_read_only;
     let format = query.format;
     let explains = parameters.switch("explain")?;
@@ -146,8 +149,6 @@ fn parse(
     let is_deliberate = method == Method::POST || method == Method::GET && !is_browser(headers);
     Ok(InfluxqlQuery {
         text,
-        database: parameters.text("db").to_owned(),
-        policy: parameters.text("rp").to_owned(),
         parameters: values,
         epoch: epoch(parameters, format)?,
         format,
@@ -296,7 +297,7 @@ mod tests {
         };
         let query =
             parsed("q=SHOW+DATABASES&db=d&epoch=ms&chunked=true&chunk_size=5&params=%7B%22a%22%3A1%7D").expect("valid");
-        assert_eq!((&*query.text, &*query.database, query.epoch), ("SHOW DATABASES", "d", Some(1_000_000)));
+        assert_eq!((&*query.text, query.epoch), ("SHOW DATABASES", Some(1_000_000)));
         assert_eq!((query.format, query.parameters.len()), (Format::Chunks(5), 1));
         for odd in ["q=x&q=y", "q=x&epoc=s", "q=x&chunk_size=many"] {
             assert!(parsed(odd).is_ok_and(|query| query.text == "x" && query.ignored_input.is_some()), "{odd}");

@@ -18,7 +18,6 @@ mod import; // POST /api/import
 mod influxdb3; // queries and databases under /api/v3
 mod influxql; // /query
 mod jobs; // GET /api/jobs
-mod key; // Idempotency-Key
 mod mimir; // /prometheus without a database
 mod openapi; // GET /api/openapi.json
 mod otlp; // POST /v1/metrics
@@ -167,14 +166,16 @@ fn routes() -> Routes {
         .serve(routes!(influxdb3::sql), Rule::read(Role(Read), Influxdb3))
         .serve(routes!(influxdb3::influxql), Rule::read(AnyRole, Influxdb3))
         .serve(routes!(influxdb3::databases), Rule::read(AnyRole, Influxdb3))
-        .serve(routes!(influxdb3::create_database, influxdb3::drop_database), Rule::change(Admin, Influxdb3))
+        .serve(routes!(influxdb3::create_database), Rule::change(Admin, Influxdb3))
+        .serve(routes!(influxdb3::drop_database), Rule::change(Admin, Influxdb3).refusing_key())
         // Its handler is added beside these, because OpenAPI cannot describe it.
         .not_found(&[Method::POST], FLIGHT, Rule::plain(AnyRole, Flight))
         .serve(routes!(buckets::organisations), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::list), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::create), Rule::change(Admin, Json))
         .serve(routes!(buckets::show), Rule::read(AnyRole, Json))
-        .serve(routes!(buckets::change, buckets::remove), Rule::change(Admin, Json))
+        .serve(routes!(buckets::change), Rule::change(Admin, Json).refusing_key())
+        .serve(routes!(buckets::remove), Rule::change(Admin, Json))
         .serve(routes!(buckets::labels), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::mappings::list), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::mappings::confirm), Rule::change(Admin, Json))
@@ -182,15 +183,16 @@ fn routes() -> Routes {
         .serve(routes!(sign_in::sign_in), Rule::plain(AnyRole, Json))
         .serve(routes!(sign_in::sign_out), Rule::plain(AnyRole, Json))
         .serve(routes!(tasks::list), task_read)
-        .serve(routes!(tasks::create), task_change)
+        .serve(routes!(tasks::create), task_change.refusing_key())
         .serve(routes!(tasks::show), task_read)
-        .serve(routes!(tasks::change, tasks::remove), task_change)
+        .serve(routes!(tasks::change), task_change.refusing_key())
+        .serve(routes!(tasks::remove), task_change)
         .serve(routes!(tasks::labels), task_read)
         .serve(routes!(tasks::runs::list), task_read)
-        .serve(routes!(tasks::runs::request), task_change)
+        .serve(routes!(tasks::runs::request), task_change.refusing_key())
         .serve(routes!(tasks::runs::show), task_read)
         .serve(routes!(tasks::runs::cancel), task_change)
-        .serve(routes!(tasks::runs::retry), task_change)
+        .serve(routes!(tasks::runs::retry), task_change.refusing_key())
         .serve(routes!(tasks::runs::logs), task_read)
         .serve(routes!(tasks::runs::logs_of_run), task_read)
         .serve(influxdb_write, REMOTE_WRITE)
@@ -203,7 +205,7 @@ fn routes() -> Routes {
         .serve(routes!(databases::list), Rule::read(AnyRole, Json))
         .serve(routes!(cardinality::cardinality), Rule::read(Role(Read), Json))
         .serve(routes!(changes::changes), Rule::plain(Role(Read), Json))
-        .serve(routes!(websocket::open), Rule::plain(AnyRole, Json))
+        .serve(routes!(websocket::open), Rule::plain(AnyRole, Json).refusing_key())
         .serve(routes!(graphql::query_in_url, graphql::query), Rule::read(Role(Read), Graphql))
         .serve(routes!(openapi::document).layer(Extension(DocumentCache::default())), public)
 }
@@ -218,15 +220,17 @@ fn console_routes() -> Routes {
         .serve(routes!(console::asset), public)
         .serve(routes!(overview::overview), Rule { is_urgent: true, ..Rule::plain(Monitor, Json) })
         .serve(routes!(query_log::list), Rule { is_urgent: true, ..Rule::plain(AnyRole, Json) })
-        .serve(routes!(import::import), Rule::plain(Role(Write), Json))
+        .serve(routes!(import::import), Rule::plain(Role(Write), Json).refusing_key())
         .serve(routes!(jobs::list), admin)
-        .serve(routes!(tokens::list, tokens::create, tokens::revoke), admin)
+        .serve(routes!(tokens::list, tokens::create), admin)
+        .serve(routes!(tokens::revoke), admin.refusing_key())
 }
 
 /// The routes of Prometheus and OpenTelemetry, for one database.
 fn prometheus_routes() -> Routes {
     let (export, reads) = (Rule::change(Role(Write), Otlp), [Method::GET, Method::POST]);
-    let (ruler_read, ruler_change) = (Rule::plain(Role(Read), Prometheus), Rule::plain(Admin, Prometheus));
+    let (ruler_read, ruler_change) =
+        (Rule::plain(Role(Read), Prometheus), Rule::plain(Admin, Prometheus).refusing_key());
     Routes::default()
         .serve(routes!(otlp::export), export)
         .serve(alias(routes!(otlp::export), "/api/v1/otlp/v1/metrics", "prometheus_otlp_metrics", &[]), export)

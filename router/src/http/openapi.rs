@@ -31,12 +31,22 @@ pub(super) use errors::{
 /// The text of the document, once it has been asked for.
 pub(super) type DocumentCache = Arc<OnceLock<Bytes>>;
 
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "this type only describes")]
+pub(super) struct PolicyParameter {
+    /// The retention policy, if not the default one.
+    #[param(example = "autogen")]
+    rp: Option<String>,
+}
+
 #[derive(OpenApi)]
 #[openapi(
     info(
         title = "Meridian",
         description = "The HTTP API of a router of Meridian, a replicated time-series database. Wherever a database or \
-                       bucket is named, `database/policy` names one of its retention policies. Integers may have 64 \
+                       bucket is named, `database/policy` names one of its retention policies. The paths of Prometheus \
+                       and OpenTelemetry also take `db` and `rp`. Integers may have 64 \
                        bits. Tokens are needed only while authentication is on.",
     ),
     servers((url = "..", description = "The router that serves this document, with any path prefix of a proxy.")),

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::body::{self, Encoding, PROTOBUF};
 use super::openapi::OtlpErrors;
-use super::openapi::headers::{GzipHeader, TraceHeader};
+use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
 use super::prometheus::MetricsDatabase;
 use super::remote_write::with_status_of;
 use super::write::{bad_request, traceparent};
@@ -46,7 +46,7 @@ struct OtlpPartialSuccess {
 
 /// Writes metrics by OTLP.
 #[utoipa::path(
-    post, path = "/v1/metrics", operation_id = "otlp_metrics", tag = "OpenTelemetry", params(GzipHeader, TraceHeader),
+    post, path = "/v1/metrics", operation_id = "otlp_metrics", tag = "OpenTelemetry", params(IdempotencyHeader, GzipHeader, TraceHeader),
     request_body(
         description = "An `ExportMetricsServiceRequest` of OpenTelemetry.",
         content((Object = "application/json"), ("application/x-protobuf")),
@@ -69,7 +69,6 @@ pub(super) async fn export(
     let format = encoding(headers).and_then(|encoding| Ok((encoding, body::encoding(headers)?)));
     let result = router.writes.counted("otlp_http", write_span("otlp_http", &context, &database), async {
         let (encoding, compression) = format.clone()?;
-        check_database_header(headers, &database)?;
         router.writes.admit_samples(&context, &database).await?;
         let (body, held) = body::receive(&router, &router.budget.writes, &context, headers, body).await?;
         let writing = router.writes.write_samples(&context, &database, held, move |held, rules| {
@@ -118,12 +117,4 @@ fn encoding(headers: &HeaderMap) -> Result<OtlpEncoding, Failure> {
             clip(other, 100)
         ))),
     }
-}
-
-/// An exporter that changes from gRPC to HTTP keeps its headers, and would write to another database unnoticed.
-fn check_database_header(headers: &HeaderMap, database: &str) -> Result<(), Failure> {
-    if headers.get_all("database").iter().all(|named| named == database) {
-        return Ok(());
-    }
-    Err(bad_request("the header `database` is for gRPC: over HTTP, send to /prometheus/NAME/v1/metrics".into()))
 }

@@ -7,12 +7,14 @@ mod json_keys; // the same for the keys of JSON bodies
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use meridian_types::Failure;
 
 use super::write::bad_request;
 use crate::clip::clip;
+use crate::config::Config;
 use crate::ignored_input::IgnoredInput;
+use crate::named_database::{DATABASE_PARAMETERS, NamedDatabase};
 
 pub(super) use json_keys::JsonKeys;
 
@@ -20,6 +22,8 @@ pub(super) use json_keys::JsonKeys;
 const INERT: [&str; 6] = ["org", "orgID", "u", "p", "consistency", "_"];
 /// Meridian's own parameters on the paths of others. They keep statements from running, so no value may be ignored.
 const OWN: [&str; 2] = ["explain", "read_only"];
+/// Parameters by which clients name a time zone. No path may ignore them, nor [`DATABASE_PARAMETERS`].
+const ZONE: [&str; 3] = ["tz", "time_zone", "timezone"];
 
 /// Names and values, in the order of their form.
 pub(super) type FormPairs<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
@@ -39,6 +43,7 @@ pub(super) struct KnownParameters<'k> {
 #[derive(Debug, Default)]
 pub(super) struct Parameters<'a> {
     values: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
+    database: NamedDatabase,
     /// Unknown and repeated parameters. The handler adds other such input, and then reports or refuses it.
     pub(super) ignored: IgnoredInput,
 }
@@ -70,11 +75,15 @@ impl<'a> Parameters<'a> {
                 return Err(bad_request(format!("parameter {name:?} is not supported: {remedy}")));
             }
             if !known.used.contains(&&*name) {
+                if DATABASE_PARAMETERS.contains(&&*name) || ZONE.contains(&&*name) {
+                    return Err(bad_request(format!("parameter {name:?} is not supported here: leave it out")));
+                }
                 if !INERT.contains(&&*name) && !known.inert.contains(&&*name) {
                     self.ignored.add(format_args!("parameter {:?}", clip(&name, 64)));
                 }
                 continue;
             }
+            self.database.add_parameter(&name, &value)?;
             match added.get(&name) {
                 None => _ = added.insert(name, value),
                 Some(first) if *first == value => {}
@@ -87,6 +96,11 @@ impl<'a> Parameters<'a> {
         }
         self.values.append(&mut added);
         Ok(self)
+    }
+
+    /// Returns the database that these parameters and the headers of their request name.
+    pub(super) fn database(&self, config: &Config, headers: &HeaderMap) -> Result<NamedDatabase, Failure> {
+        self.database.clone().with_headers(config, headers)
     }
 
     /// Returns the value of a parameter; empty if it is missing.

@@ -1,7 +1,7 @@
 //! `GET /api/query-log`: the slow and failed queries of all routers, as `meridian query-log` lists them.
 
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use meridian_proto::v1;
@@ -34,11 +34,11 @@ struct QueryLogResponse {
     ),
     responses((status = 200, description = "The queries that the caller may see.", body = QueryLogResponse), ErrorsV2),
 )]
-pub(super) async fn list(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {
+pub(super) async fn list(State(router): Shared, Extension(caller): Peer, uri: Uri, headers: HeaderMap) -> Response {
     let listed = async {
         let parameters = Parameters::of_uri(&uri, &["db", "slowest", "failed"])?;
         let filter = v1::QueryFilter {
-            database: parameters.text("db").to_owned(),
+            database: parameters.database(&router.config, &headers)?.name()?,
             slowest: parameters.switch("slowest")?,
             failed_only: parameters.switch("failed")?,
             ..<_>::default()

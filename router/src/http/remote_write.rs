@@ -11,7 +11,7 @@ use meridian_proto::http_status;
 use meridian_types::{Code, Failure};
 
 use super::openapi::RemoteWriteErrors;
-use super::openapi::headers::TraceHeader;
+use super::openapi::headers::{IdempotencyHeader, TraceHeader};
 use super::prometheus::MetricsDatabase;
 use super::write::{bad_request, traceparent};
 use super::{Peer, Shared, body};
@@ -20,7 +20,8 @@ use crate::write::{SampleSummary, is_retryable, write_span};
 
 /// Writes samples by Prometheus' remote write, version 1 or 2.
 #[utoipa::path(
-    post, path = "/api/v1/write", operation_id = "remote_write", tag = "Prometheus", params(TraceHeader),
+    post, path = "/api/v1/write", operation_id = "remote_write", tag = "Prometheus",
+    params(IdempotencyHeader, TraceHeader),
     request_body(
         description = "A `prometheus.WriteRequest`, or the message that `proto` names, compressed by snappy.",
         content(("application/x-protobuf"), ("application/x-protobuf;proto=io.prometheus.write.v2.Request")),

@@ -26,6 +26,8 @@ pub(super) struct Rule {
     pub(super) consistency: Option<RequestKind>,
     /// True if the answer is wanted most when the catalogue does not answer, so that the wait for that is short.
     pub(super) is_urgent: bool,
+    /// True if the request could do harm twice, and `Idempotency-Key` cannot prevent that.
+    pub(super) refuses_key: bool,
 }
 
 /// The format in which the clients of a route expect a refusal.
@@ -70,7 +72,11 @@ struct Route {
 impl Rule {
     /// Returns the rule of a route that takes neither a staleness bound nor a session token.
     pub(super) const fn plain(requirement: Requirement, errors: ErrorFormat) -> Self {
-        Self { requirement, errors, consistency: None, is_urgent: false }
+        Self { requirement, errors, consistency: None, is_urgent: false, refuses_key: false }
+    }
+
+    pub(super) const fn refusing_key(self) -> Self {
+        Self { refuses_key: true, ..self }
     }
 
     /// Returns the rule of a route that takes both.
@@ -122,7 +128,7 @@ impl Rules {
         };
         let mut of_path = routes.iter().filter(|route| is_match(&route.pattern, path)).peekable();
         let first = of_path.peek().map_or(Rule::plain(Requirement::Unserved, ErrorFormat::Json), |route| route.rule);
-        let unserved = Rule { requirement: Requirement::Unserved, consistency: None, ..first };
+        let unserved = Rule { requirement: Requirement::Unserved, consistency: None, refuses_key: false, ..first };
         of_path.find(|route| route.methods.contains(method)).map_or(unserved, |route| route.rule)
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::extract::{Extension, State};
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::{BoxStream, SplitSink, SplitStream};
@@ -88,10 +88,13 @@ pub(super) async fn open(
     Extension(caller): Peer,
     Extension(connection): Extension<Arc<HttpConnection>>,
     uri: Uri,
+    headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Response {
     let admit = || -> Result<_, Failure> {
-        Parameters::of_uri(&uri, &[])?;
+        Parameters::of_uri(&uri, &[])?
+            .database(&router.config, &headers)?
+            .refuse("name the database in each message")?;
         let not_a_handshake = |why| bad_request(format!("{why}: connect with a WebSocket client, by HTTP/1.1"));
         Ok((upgrade.map_err(not_a_handshake)?, router.budget.sessions.reserve(SOCKET_BYTES)?))
     };

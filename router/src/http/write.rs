@@ -5,21 +5,22 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::{Extension, Request, State};
-use axum::http::{HeaderMap, Uri};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use meridian_dialect::encoding;
 use meridian_dialect::line_protocol::{Precision, in_nanoseconds};
 use meridian_env::{Class, run};
-use meridian_types::{Access, Code, Failure, split_policy};
+use meridian_types::{Access, Code, Failure};
 use utoipa::{IntoParams, IntoResponses};
 
 use super::answer::{self, Dialect};
 use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
-use super::openapi::{ErrorsV1, ErrorsV2};
+use super::openapi::{ErrorsV1, ErrorsV2, PolicyParameter};
 use super::parameters::{KnownParameters, Parameters};
-use super::{HttpState, Peer, Shared, body, key};
+use super::{HttpState, Peer, Shared, body};
 use crate::auth::Caller;
 use crate::clip::clip;
+use crate::config::Config;
 use crate::ignored_input::IgnoredInput;
 use crate::write::{FailedWrite, RequestIds, Source, WriteSummary};
 
@@ -69,7 +70,7 @@ struct LinesStored;
     responses(LinesStored, ErrorsV2),
 )]
 pub(super) async fn v2(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
-    handle((Dialect::V2, "write_v2"), target(Dialect::V2, request.uri()), router, caller, request).await
+    handle((Dialect::V2, "write_v2"), target(Dialect::V2, &router.config, &request), router, caller, request).await
 }
 
 /// Writes line protocol, as InfluxDB 1 does.
@@ -80,7 +81,7 @@ pub(super) async fn v2(State(router): Shared, Extension(caller): Peer, request: 
     responses(LinesStored, ErrorsV1),
 )]
 pub(super) async fn v1(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
-    handle((Dialect::V1, "write_v1"), target(Dialect::V1, request.uri()), router, caller, request).await
+    handle((Dialect::V1, "write_v1"), target(Dialect::V1, &router.config, &request), router, caller, request).await
 }
 
 /// Writes line protocol, as InfluxDB 3 does.
@@ -88,6 +89,7 @@ pub(super) async fn v1(State(router): Shared, Extension(caller): Peer, request: 
     post, path = "/api/v3/write_lp", operation_id = "write_v3", tag = "Write",
     params(
         ("db" = String, Query, description = "The database.", example = "demo"),
+        PolicyParameter,
         ("precision" = Option<String>, Query,
             description = "`nanosecond`, `microsecond`, `millisecond`, `second`, or the default `auto`.",
             example = "auto"),
@@ -98,7 +100,7 @@ pub(super) async fn v1(State(router): Shared, Extension(caller): Peer, request: 
 )]
 pub(super) async fn v3(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
     // Its errors have the form of InfluxDB 1's.
-    handle((Dialect::V1, "write_v3"), target_v3(request.uri()), router, caller, request).await
+    handle((Dialect::V1, "write_v3"), target_v3(&router.config, &request), router, caller, request).await
 }
 
 async fn handle(
@@ -126,7 +128,7 @@ async fn write(
 ) -> Result<WriteSummary, FailedWrite> {
     let WriteTarget { database, precision, guesses_units, mut ignored } = target?;
     let (parts, body) = request.into_parts();
-    let ids = ids(&parts.headers)?;
+    let ids = context.caller.key.ids()?;
     let traceparent = traceparent(&parts.headers);
     let database = super::buckets::name_of(router, context, database, Access::Write).await?;
     router.writes.admit_write(context, &database).await?;
@@ -155,12 +157,12 @@ async fn write(
 }
 
 /// Returns the database and the unit of time that a request names.
-fn target(dialect: Dialect, uri: &Uri) -> Result<WriteTarget, Failure> {
-    let mut parameters = Parameters::ignoring_unknown(uri, PARAMETERS)?;
-    let mut ignored = std::mem::take(&mut parameters.ignored);
-    let database = database_name(dialect, &parameters, &mut ignored)?;
+fn target(dialect: Dialect, config: &Config, request: &Request) -> Result<WriteTarget, Failure> {
+    let parameters = Parameters::ignoring_unknown(request.uri(), PARAMETERS)?;
+    let usual = if dialect == Dialect::V1 { "db" } else { "bucket" };
+    let database = parameters.database(config, request.headers())?.required(usual)?;
     let precision = precision(dialect, parameters.text("precision"))?;
-    Ok(WriteTarget { database, precision, guesses_units: false, ignored })
+    Ok(WriteTarget { database, precision, guesses_units: false, ignored: parameters.ignored })
 }
 
 /// Parses the unit of times. An empty text names none.
@@ -174,14 +176,15 @@ pub(super) fn precision(dialect: Dialect, text: &str) -> Result<Option<Precision
     precision.map(Some).ok_or_else(invalid)
 }
 
-fn target_v3(uri: &Uri) -> Result<WriteTarget, Failure> {
-    let known = KnownParameters { used: &["db", "precision", "accept_partial"], inert: &["no_sync"], refused: &[] };
-    let mut parameters = Parameters::ignoring_unknown(uri, known)?;
+fn target_v3(config: &Config, request: &Request) -> Result<WriteTarget, Failure> {
+    let used = &["db", "bucket", "rp", "precision", "accept_partial"];
+    let known = KnownParameters { used, inert: &["no_sync"], refused: &[] };
+    let mut parameters = Parameters::ignoring_unknown(request.uri(), known)?;
     if parameters.given("accept_partial").is_some() && !parameters.switch("accept_partial")? {
         return Err(bad_request("accept_partial=false is not supported: valid lines are always stored".into()));
     }
-    let mut ignored = std::mem::take(&mut parameters.ignored);
-    let database = database_name(Dialect::V1, &parameters, &mut ignored)?;
+    let ignored = std::mem::take(&mut parameters.ignored);
+    let database = parameters.database(config, request.headers())?.required("db")?;
     let text = parameters.given("precision").unwrap_or("auto");
     let precision = match text {
         "auto" | "nanosecond" => Precision::Nanos,
@@ -194,39 +197,6 @@ fn target_v3(uri: &Uri) -> Result<WriteTarget, Failure> {
         })?,
     };
     Ok(WriteTarget { database, precision: Some(precision), guesses_units: text == "auto", ignored })
-}
-
-/// Each path also takes the parameters of the other. If they contradict its own, they are ignored, as in InfluxDB.
-fn database_name(dialect: Dialect, parameters: &Parameters<'_>, ignored: &mut IgnoredInput) -> Result<String, Failure> {
-    let (own, other) = match dialect {
-        Dialect::V1 => ("db", "bucket"),
-        Dialect::V2 => ("bucket", "db"),
-    };
-    let database = parameters.given(own).or_else(|| parameters.given(other)).unwrap_or_default();
-    if parameters.given(other).is_some_and(|named| named != database) {
-        ignored.add(format_args!("parameter {other:?}"));
-    }
-    let policy = parameters.text("rp");
-    match split_policy(database) {
-        ("", _) => Err(bad_request(format!("the query names no database: add {own}=NAME"))),
-        (database, "") if !policy.is_empty() => Ok(format!("{database}/{policy}")),
-        (_, named) if policy.is_empty() || policy == named => Ok(database.to_owned()),
-        _ if dialect == Dialect::V2 => {
-            ignored.add(format_args!("parameter \"rp\""));
-            Ok(database.to_owned())
-        }
-        _ => Err(bad_request("rp and the database name different retention policies: give one".into())),
-    }
-}
-
-/// Returns the request ids that the headers ask for.
-pub(super) fn ids(headers: &HeaderMap) -> Result<RequestIds, Failure> {
-    let mut keys = headers.get_all("idempotency-key").iter();
-    let Some(key) = keys.next() else { return Ok(RequestIds::Router) };
-    if keys.next().is_some() {
-        return Err(bad_request("Idempotency-Key is given twice: give one".into()));
-    }
-    Ok(RequestIds::IdempotencyKey(key::session(key.as_bytes().trim_ascii())?))
 }
 
 pub(super) fn traceparent(headers: &HeaderMap) -> Option<&str> {
@@ -243,29 +213,19 @@ mod tests {
     use crate::http::parameters::assert_documented;
 
     fn read(dialect: Dialect, query: &str) -> Result<(String, Option<Precision>), String> {
-        let uri = format!("/?{query}").parse().expect("a URL");
-        target(dialect, &uri).map(|target| (target.database, target.precision)).map_err(|failure| failure.message)
+        let request = Request::builder().uri(format!("/?{query}")).body(().into()).expect("a URL");
+        let target = target(dialect, &Config::default(), &request);
+        target.map(|target| (target.database, target.precision)).map_err(|failure| failure.message)
     }
 
     #[test]
     fn each_dialect_names_database_and_precision_its_own_way() {
-        assert_eq!(read(Dialect::V1, "bucket=b&db=d&precision="), Ok(("d".into(), None)));
-        assert_eq!(read(Dialect::V2, "bucket=b&db=d&precision=ms"), Ok(("b".into(), Some(Precision::Millis))));
+        assert_eq!(read(Dialect::V1, "db=d&precision="), Ok(("d".into(), None)));
+        assert_eq!(read(Dialect::V2, "bucket=b&db=b&precision=ms"), Ok(("b".into(), Some(Precision::Millis))));
         assert_eq!(read(Dialect::V1, "bucket=b&rp=r&precision=m"), Ok(("b/r".into(), Some(Precision::Minutes))));
         let unknown = "precision \"m\" is invalid: use one of ns us ms s";
         assert_eq!(read(Dialect::V2, "bucket=b&precision=m"), Err(unknown.into()));
         assert_eq!(read(Dialect::V2, ""), Err("the query names no database: add bucket=NAME".into()));
         assert_documented("post", "/write", PARAMETERS.used);
-    }
-
-    #[test]
-    fn one_key_or_none() {
-        let mut headers = HeaderMap::new();
-        assert_eq!(ids(&headers), Ok(RequestIds::Router));
-        let key = "01890a5d-ac96-774b-bcce-b302099a8057".parse::<axum::http::HeaderValue>().expect("plain text");
-        headers.append("Idempotency-Key", key.clone());
-        assert!(matches!(ids(&headers), Ok(RequestIds::IdempotencyKey(_))));
-        headers.append("Idempotency-Key", key);
-        assert_eq!(ids(&headers).map_err(|f| f.code), Err(Code::BadRequest));
     }
 }

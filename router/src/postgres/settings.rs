@@ -25,6 +25,10 @@ enum Accepts {
     /// Other words for its default.
     Only(&'static [&'static str]),
     Switch,
+    /// The levels that a transaction without a snapshot fulfils.
+    Isolation,
+    /// Numbers of digits at which floats are shown exactly.
+    ExactFloats,
     Zone,
     DateStyle,
     /// A time with a unit, or milliseconds.
@@ -57,11 +61,11 @@ const KNOWN: &[(&str, &str, Accepts)] = &[
     ("max_staleness", "off", Accepts::Span),
     ("pushdown", "on", Accepts::Switch),
     ("transaction_read_only", "off", Accepts::Switch),
-    ("transaction_isolation", "read committed", Accepts::Anything),
-    ("default_transaction_isolation", "read committed", Accepts::Anything),
+    ("transaction_isolation", "read committed", Accepts::Isolation),
+    ("default_transaction_isolation", "read committed", Accepts::Isolation),
     ("transaction_deferrable", "off", Accepts::Switch),
     ("default_transaction_deferrable", "off", Accepts::Switch),
-    ("extra_float_digits", "1", Accepts::Anything),
+    ("extra_float_digits", "1", Accepts::ExactFloats),
     ("client_min_messages", "notice", Accepts::Anything),
     ("lock_timeout", "0", Accepts::Anything),
     ("idle_in_transaction_session_timeout", "0", Accepts::Anything),
@@ -173,7 +177,9 @@ impl Settings {
             None => self.initial.get(&name).cloned().unwrap_or_default(),
             Some(value) => checked(value, default, accepts).map_err(|remedy| {
                 let text = format!("invalid value {:?} for {name}: {remedy}", clip(value, 64));
-                SqlError::new(Code::BadQuery, "22023", text)
+                let is_valid = matches!(&*value.to_lowercase(), "serializable" | "repeatable read");
+                let sqlstate = if is_valid && matches!(accepts, Accepts::Isolation) { "0A000" } else { "22023" };
+                SqlError::new(Code::BadQuery, sqlstate, text)
             })?,
         };
         if !is_local {
@@ -295,6 +301,10 @@ fn checked(value: &str, default: &str, accepts: Accepts) -> Result<String, Strin
         Accepts::Switch if ["on", "true", "yes", "1"].contains(&&*plain) => Ok("on".to_owned()),
         Accepts::Switch if ["off", "false", "no", "0"].contains(&&*plain) => Ok("off".to_owned()),
         Accepts::Switch => Err("use on or off".to_owned()),
+        Accepts::Isolation if ["readcommitted", "readuncommitted"].contains(&&*plain) => Ok(value.to_lowercase()),
+        Accepts::Isolation => Err("a transaction has no snapshot, so use READ COMMITTED".to_owned()),
+        Accepts::ExactFloats if ["1", "2", "3"].contains(&&*plain) => Ok(plain),
+        Accepts::ExactFloats => Err("floats are shown with all their digits, so use 1, 2 or 3".to_owned()),
         Accepts::DateStyle => match plain.trim_start_matches("iso").trim_start_matches(',') {
             "" => Ok(default.to_owned()),
             order @ ("mdy" | "dmy" | "ymd") => Ok(format!("ISO, {}", order.to_uppercase())),

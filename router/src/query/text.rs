@@ -42,6 +42,8 @@ pub(crate) struct TextQuery {
     explains: bool,
     /// True if it fails in place of its first change.
     is_read_only: bool,
+    /// The warnings of its statements so far.
+    pub(crate) warnings: Arc<Mutex<Vec<String>>>,
     /// Counts the parameters of its request.
     _held: Option<Reservation>,
 }
@@ -114,7 +116,7 @@ enum RunInput {
 
 impl TextQuery {
     fn new(program: QueryProgram, explains: bool) -> Self {
-        Self { program, explains, is_read_only: false, _held: None }
+        Self { program, explains, is_read_only: false, warnings: Arc::default(), _held: None }
     }
 
     /// `now` takes the place of the clock.
@@ -250,7 +252,12 @@ impl Query for TextQuery {
 
     async fn attempt(&self, driver: &mut QueryDriver<'_, Bytes>) -> Result<(), Failure> {
         let catalogue = Arc::new(MapCatalogue::new(driver.service, &driver.context.caller, driver.map.map()));
-        let mut run = start(driver, self.program.clone(), Arc::clone(&catalogue)).await?;
+        let now = driver.service.env.clock.wall();
+        let mut run = start(driver, self.program.clone(), Arc::clone(&catalogue), now).await?;
+        if let Some(time) = driver.context.caller.key.time().filter(|_| run.has_changes()) {
+            run = start(driver, self.program.clone(), Arc::clone(&catalogue), time).await?;
+        }
+        self.warnings.lock().clear();
         if let Some(consistency) = &driver.context.consistency
             && run.has_changes()
         {
@@ -262,9 +269,10 @@ impl Query for TextQuery {
         loop {
             let is_quick = run.work_for(input.len()).is_some_and(|rows| rows <= INLINE_ROWS_MAX);
             let request;
-            (run, request) = compute(&driver.service.env, is_quick, move || resume(run, input)).await?;
+            (request, run) = compute(&driver.service.env, is_quick, move || (resume(&mut *run, input), run)).await;
+            self.warnings.lock().extend(run.take_warnings());
             scans.close_abandoned();
-            let served = match request {
+            let served = match request? {
                 RunRequest::Rows(leaf) => scans.next_batch(driver, &catalogue.map(), leaf).await,
                 RunRequest::Steps(leaf) => Box::pin(scans.next_series(driver, &catalogue.map(), &leaf)).await,
                 RunRequest::Names(leaves) => driver.names(&catalogue.map(), leaves).await.map(RunInput::Names),
@@ -319,15 +327,15 @@ async fn start(
     driver: &QueryDriver<'_, Bytes>,
     program: QueryProgram,
     catalogue: Arc<MapCatalogue>,
+    now: Timestamp,
 ) -> Result<Box<dyn QueryRun>, Failure> {
     let _parsing = driver.trace_parsing();
-    let now = driver.service.env.clock.wall();
     let handle = driver.handle.clone();
     handle.reserve(program.parsed_bytes())?;
     compute(&driver.service.env, program.is_short(), move || program.start(catalogue, now, handle)).await
 }
 
-fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryRun>, RunRequest), Failure> {
+fn resume(run: &mut dyn QueryRun, input: RunInput) -> Result<RunRequest, Failure> {
     match input {
         RunInput::Nothing => {}
         RunInput::Rows(rows, is_last) => run.rows(rows, is_last)?,
@@ -337,8 +345,7 @@ fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryR
         RunInput::Refused(rows, reason) => run.rows_refused(rows, reason),
         RunInput::Failed(failure) => run.failed(failure)?,
     }
-    let request = run.next()?;
-    Ok((run, request))
+    run.next()
 }
 
 async fn change<T: Send>(
@@ -347,7 +354,7 @@ async fn change<T: Send>(
     change: Change,
 ) -> Result<RunInput, Failure> {
     let had_changed = std::mem::replace(&mut driver.may_have_changed, true);
-    let changed = Box::pin(driver.service.change(&driver.context(), &catalogue.map(), change)).await;
+    let changed = Box::pin(driver.service.change(&driver.context(), &catalogue.map(), change, &mut driver.ids)).await;
     driver.may_have_changed = had_changed || changed.is_ok();
     catalogue.renew(driver.service.cluster.map());
     changed

@@ -22,7 +22,9 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use super::company::Company;
 use super::prepare::{Prepared, Rules, prepare_together};
 use super::verdict::ShardOutcome;
-use super::{FailedWrite, RequestIds, Route, Source, WriteAttempts, WritePath, WriteRequest, WriteSummary};
+use super::{
+    FailedWrite, RequestIds, Route, Source, WriteAttempts, WriteOrigin, WritePath, WriteRequest, WriteSummary,
+};
 use crate::auth::RequestContext;
 use crate::lookup::database_in;
 use crate::panics::PanicCatcher;
@@ -103,7 +105,8 @@ impl WritePath {
         // Writes share a deadline, so one whose body came slowly would leave the others no time.
         let has_time = context.deadline >= self.env.clock.now() + self.config.request_timeout() * 9 / 10;
         let map = self.cluster.map();
-        let write = WriteRequest { database, source, ids: RequestIds::Router, clock: self.cluster.clock().plausible() };
+        let clock = self.cluster.clock().plausible();
+        let write = WriteRequest { database, source, ids: RequestIds::Router, clock, origin: WriteOrigin::Client };
         let mut attempts = WriteAttempts::default();
         let known = database_in(&map, database).ok();
         if let Some(known) = known.filter(|_| has_time && write.source.bytes() <= SMALL_BYTES_MAX) {
@@ -206,7 +209,8 @@ impl WritePath {
     /// nothing is proposed yet: each write then goes alone, and only the one that causes the panic fails.
     async fn send(self: Arc<Self>, combiner: Arc<Combiner>, batch: WriteBatch, _under_way: Option<UnderWay>) {
         let WriteBatch { requests, replies, context: Some(context), bytes } = batch else { return };
-        let route = Route { is_shared: true, ..requests[0].0.route() };
+        let mut route = requests[0].0.route();
+        route.routing.is_shared = true;
         let cache = Arc::clone(&self.series_cache);
         let (frames, all) = self.run_job(bytes, move || prepare_together(&requests, &cache)).await;
         let (writes, combiner, context, began) = (&self, &combiner, &context, self.env.clock.now());

@@ -98,7 +98,7 @@ impl WritePath {
             }
             let new_fields = checked?;
             if new_fields.is_empty() {
-                let route = Route { database: database.id, map_version: map.version, is_shared: false };
+                let route = Route::new(database.id, &map);
                 let parts =
                     self.run_job(frame.bytes().len(), move || split(&map, &database, &frame, only_shard)).await?;
                 return Ok((route, parts));

@@ -55,6 +55,7 @@ use series_cache::SeriesCache;
 use target::{Route, earliest, latest};
 use verdict::AllStored;
 
+pub(crate) use output::AdmittedCommit;
 #[cfg(test)]
 pub(crate) use refused::RowError;
 pub(crate) use refused::{Cause, Refusal, RefusedRows};
@@ -98,7 +99,8 @@ pub(crate) enum RequestIds {
     /// Derived from the client's idempotency key: frame `n` of each shard has sequence number `n`. Rows without a time
     /// get the time of the key, so that a retry gives the same frames.
     IdempotencyKey(SessionId),
-    /// One id chosen by the client. Each shard gets one frame at most.
+    /// One id chosen by the client, with which each shard gets one frame at most. The write of a statement may have
+    /// more, which take the next sequence numbers.
     Client {
         /// The id.
         request: RequestId,
@@ -126,6 +128,16 @@ struct WriteRequest<'a> {
     ids: RequestIds,
     /// Time at which the request arrived.
     clock: PlausibleTime,
+    origin: WriteOrigin,
+}
+
+/// The source of a write's rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum WriteOrigin {
+    Client,
+    Statement,
+    /// A commit in SQL, which has passed the limits of its database as a whole.
+    AdmittedCommit,
 }
 
 /// Result of a write in which no shard failed. Some or all rows may have been refused.
@@ -269,7 +281,8 @@ impl WritePath {
     ) -> Result<WriteSummary, FailedWrite> {
         let clock = self.cluster.clock().plausible();
         check_birth(ids, clock.latest)?;
-        self.write_rest(context, &WriteRequest { database, source, ids, clock }, WriteAttempts::default()).await
+        let request = WriteRequest { database, source, ids, clock, origin: WriteOrigin::Client };
+        self.write_rest(context, &request, WriteAttempts::default()).await
     }
 
     /// Stores the rows that the attempts so far have left.
@@ -315,7 +328,9 @@ impl WritePath {
             if prepared.may_be_outdated && !is_refreshed && self.has_newer_map(context, &rules.map).await {
                 is_refreshed = true;
             } else if prepared.new_fields.is_empty() {
-                return Ok((rules.route(), prepared));
+                let mut route = rules.route();
+                route.routing.is_admitted = request.origin == WriteOrigin::AdmittedCommit;
+                return Ok((route, prepared));
             } else {
                 let Prepared { new_fields, refused, rows, .. } = prepared;
                 let registered = Box::pin(self.register(context, &rules.database, &new_fields)).await;
@@ -376,9 +391,10 @@ impl WriteRequest<'_> {
             latest: latest(&database, time.latest),
             now: time.now,
             database,
-            one_frame: matches!(ids, RequestIds::Client { .. }),
+            one_frame: matches!(ids, RequestIds::Client { .. }) && self.origin == WriteOrigin::Client,
             by_number: matches!(ids, RequestIds::Router),
             registered: false,
+            assumes_fields: false,
             refused_series: None,
         }
     }

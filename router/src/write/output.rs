@@ -1,35 +1,125 @@
-//! Stores rows that the router has computed, as for `SELECT … INTO`, by the same path as the rows of a client.
+//! Stores rows that the router has computed, as for `SELECT … INTO`, by the same path as the rows of a client. Those of
+//! a commit can all be checked before the first is stored.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
+use meridian_client::PlausibleTime;
 use meridian_language::OutputRow;
 use meridian_proto::v1;
-use meridian_types::{Failure, Kind, Value};
+use meridian_types::{Code, DatabaseId, Failure, Kind, ShardId, Value};
 
-use super::{Cause, RefusedRows, RequestIds, Source, WritePath};
+use super::encoded_frame::EncodedFrame;
+use super::{Cause, RefusedRows, RequestIds, Rules, Source, WriteAttempts, WriteOrigin, WritePath, WriteRequest};
 use crate::auth::RequestContext;
 
 /// Pause after an overload that names none.
 const OVERLOAD_PAUSE_MS: u32 = 200;
 
+/// A commit that the rate of its database has let in. Its rows are checked and stored by the time of that moment, so
+/// none becomes too old in between.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AdmittedCommit(PlausibleTime);
+
 impl WritePath {
-    /// Stores a batch, and returns the number of refused rows with the first reason, if there are any. Waits out an
-    /// overload, because the client could only begin the whole statement again.
+    /// Waits until a database is within its rate.
+    pub(crate) async fn admit_commit(
+        &self,
+        context: &RequestContext,
+        database: &str,
+    ) -> Result<AdmittedCommit, Failure> {
+        let admit = || async { self.rates.admit_points(&self.cluster.map(), database, 0, self.env.clock.now()) };
+        self.despite_overload(context, admit).await?;
+        let clock = self.cluster.clock().plausible();
+        super::check_birth(context.caller.key.ids()?, clock.latest)?;
+        Ok(AdmittedCommit(clock))
+    }
+
+    /// Fails if a row of a batch would be refused. Stores nothing. The fields of tables that the commit itself creates
+    /// are not in the map yet, so with `has_new_tables` no types are compared.
+    pub(crate) async fn check_output(
+        &self,
+        context: &RequestContext,
+        database: &str,
+        rows: Vec<OutputRow>,
+        AdmittedCommit(clock): AdmittedCommit,
+        has_new_tables: bool,
+    ) -> Result<(), Failure> {
+        let (map, stored) = self.target(context, database, &WriteAttempts::default()).await?;
+        let (source, ids) = (source_of(rows), context.caller.key.ids()?);
+        let request = WriteRequest { database, source, ids, clock, origin: WriteOrigin::AdmittedCommit };
+        let rules = Rules { assumes_fields: has_new_tables, ..request.rules(map, stored) };
+        let mut prepared = self.prepare(&rules, &request.source).await?;
+        if prepared.refused.total() == 0 && !prepared.new_fields.is_empty() {
+            // The table was dropped meanwhile, and the write will bring its fields back.
+            prepared = self.prepare(&Rules { assumes_fields: true, ..rules.clone() }, &request.source).await?;
+        }
+        if let Some(first) = prepared.refused.first().first() {
+            return Err(Failure::new(first.code, format!("a row is rejected: {}", first.reason)));
+        }
+        let context = &self.for_one_write(context);
+        let frames = prepared.frames.iter().flat_map(|(shard, frames)| frames.iter().map(move |frame| (*shard, frame)));
+        let checks = frames.map(|(shard, frame)| self.check_series(context, shard, rules.database.id, frame));
+        try_join_all(Vec::from_iter(checks)).await?;
+        self.rates.add_points(&rules.map, database, prepared.points_total(), self.env.clock.now());
+        Ok(())
+    }
+
+    async fn check_series(
+        &self,
+        context: &RequestContext,
+        shard: ShardId,
+        database: DatabaseId,
+        frame: &EncodedFrame,
+    ) -> Result<(), Failure> {
+        let frame = frame.bytes.clone();
+        let request = v1::RefusedSeriesRequest { shard: shard.0, database: database.0, frame, ..Default::default() };
+        let v1::RefusedSeriesReply { series, reason } = self.cluster.refused_series(context, request).await?;
+        if series.is_empty() {
+            return Ok(());
+        }
+        // Nodes before 0.6 give no reason.
+        let reason = if reason.is_empty() { "its database or a node is at its limit of series" } else { &reason };
+        Err(Failure::new(Code::SeriesLimit, format!("a row is rejected: the series is new, and {reason}")))
+    }
+
+    /// Stores a batch, and returns the number of refused rows with the first reason, if there are any.
     pub(crate) async fn write_output(
         &self,
         context: &RequestContext,
         database: &str,
         rows: Vec<OutputRow>,
+        ids: RequestIds,
+        commit: Option<AdmittedCommit>,
     ) -> Result<Option<(u64, String)>, Failure> {
         if rows.is_empty() {
             return Ok(None);
         }
-        let bytes = rows.iter().map(OutputRow::bytes).sum();
-        let source = Source::Rows { rows: Arc::new(rows.into_iter().map(wire_row).collect()), bytes };
+        let source = source_of(rows);
+        let write = || async {
+            let _held = self.budget.reserve(source.bytes())?;
+            let (clock, origin) = match commit {
+                Some(AdmittedCommit(clock)) => (clock, WriteOrigin::AdmittedCommit),
+                None => (self.cluster.clock().plausible(), WriteOrigin::Statement),
+            };
+            let request = WriteRequest { database, source: source.clone(), ids, clock, origin };
+            let mut attempts = WriteAttempts::default();
+            attempts.is_counted = commit.is_some();
+            self.write_rest(&self.for_one_write(context), &request, attempts).await.map_err(|failed| failed.failure)
+        };
+        Ok(describe(&self.despite_overload(context, write).await?.refused))
+    }
+
+    /// Waits out an overload, because the client could only begin the whole statement again.
+    async fn despite_overload<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        context: &RequestContext,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Failure> {
         loop {
-            let failure = match self.write_held(context, database, source.clone()).await {
-                Ok(refused) => return Ok(describe(&refused)),
+            let failure = match attempt().await {
+                Ok(done) => return Ok(done),
                 Err(failure) => failure,
             };
             let pause = Duration::from_millis(failure.retry_after_ms.unwrap_or(OVERLOAD_PAUSE_MS).into());
@@ -40,20 +130,14 @@ impl WritePath {
         }
     }
 
-    async fn write_held(
-        &self,
-        context: &RequestContext,
-        database: &str,
-        source: Source,
-    ) -> Result<RefusedRows, Failure> {
-        let mut held = self.budget.hold();
-        held.grow_to(source.bytes())?;
-        let context = context.until(context.deadline.min(self.env.clock.now() + self.config.request_timeout()));
-        match self.write(&context, database, source, RequestIds::Router).await {
-            Ok(summary) => Ok(summary.refused),
-            Err(failed) => Err(failed.failure),
-        }
+    fn for_one_write(&self, context: &RequestContext) -> RequestContext {
+        context.until(context.deadline.min(self.env.clock.now() + self.config.request_timeout()))
     }
+}
+
+fn source_of(rows: Vec<OutputRow>) -> Source {
+    let bytes = rows.iter().map(OutputRow::bytes).sum();
+    Source::Rows { rows: Arc::new(rows.into_iter().map(wire_row).collect()), bytes }
 }
 
 /// Begins the reason with the words that clients of InfluxDB look for.

@@ -47,13 +47,15 @@ pub(crate) struct Rules {
     pub(crate) by_number: bool,
     /// Set once the catalogue had no room for a new field: a field that the map still lacks is refused.
     pub(crate) registered: bool,
+    /// Takes all fields for registered, with the types that the rows have. For frames that are only checked.
+    pub(crate) assumes_fields: bool,
     /// Series that each shard has refused for a limit.
     pub(crate) refused_series: Option<Arc<BTreeMap<ShardId, RefusedSeries>>>,
 }
 
 impl Rules {
     pub(super) fn route(&self) -> Route {
-        Route { database: self.database.id, map_version: self.map.version, is_shared: false }
+        Route::new(self.database.id, &self.map)
     }
 
     fn naming(&self) -> Naming {
@@ -378,6 +380,9 @@ impl<'a> Rows<'a> {
         let is_same = self.last.measurement == row.measurement;
         let schema = if is_same { self.last.schema } else { self.schema_of(row) };
         if (is_same || schema.is_some() && schema == self.last.schema) && self.last.has_fields_of(row) {
+            return Ok((time, Vec::new()));
+        }
+        if self.rules.assumes_fields {
             return Ok((time, Vec::new()));
         }
         let known = self.rules.map.fields(self.rules.database.id, row.measurement);

@@ -38,7 +38,7 @@ impl WritePath {
         frames: Vec<EncodedFrame>,
         ids: RequestIds,
     ) -> ShardOutcome {
-        let Route { database, map_version, is_shared } = route;
+        let Route { database, routing } = route;
         let mut outcome = ShardOutcome::new(shard);
         let mut unreserved = time_to_reserve(&frames);
         let (mut frames, mut number) = (VecDeque::from(frames), 0);
@@ -51,16 +51,17 @@ impl WritePath {
             }
             let proposal =
                 |request, pending_from| Proposal { shard, database, request, pending_from, frame: frame.bytes.clone() };
-            let propose = |request, pending_from| {
-                self.cluster.propose_routed(context, proposal(request, pending_from), map_version, is_shared)
-            };
+            let propose =
+                |request, pending_from| self.cluster.propose_routed(context, proposal(request, pending_from), routing);
             let written = match ids {
                 RequestIds::Router => with_own_id(&self.sessions, propose).await,
                 RequestIds::IdempotencyKey(session) => {
                     // All frames of a key stay pending, because no client says which retry was the last.
                     propose(RequestId { session, seq: number }, 0).await
                 }
-                RequestIds::Client { request, pending_from } => propose(request, pending_from).await,
+                RequestIds::Client { request, pending_from } => {
+                    propose(RequestId { seq: request.seq.saturating_add(number), ..request }, pending_from).await
+                }
             };
             number += 1;
             match written {

@@ -9,7 +9,7 @@ use meridian_env::{Class, run};
 use meridian_types::{Access, ClusterVersion, Code, Failure, Kind, Reservation};
 use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
 
-use super::{FailedWrite, Source, WriteCounts, WritePath, WriteSummary};
+use super::{FailedWrite, RequestIds, Source, WriteCounts, WritePath, WriteSummary};
 use crate::auth::RequestContext;
 use crate::lookup::{database_in, needs_upgrade};
 
@@ -49,7 +49,8 @@ impl WritePath {
         mut held: Reservation,
         decode: impl FnOnce(&mut Reservation, &OtlpRules) -> Result<SampleBatch, Failure> + Send + 'static,
     ) -> Result<SampleSummary, Failure> {
-        let map = self.cluster.map();
+        let (map, ids) = (self.cluster.map(), context.caller.key.ids()?);
+        super::check_birth(ids, self.cluster.clock().plausible().latest)?;
         let known = database_in(&map, database).ok();
         let settings = known.as_ref().and_then(|known| map.metric_settings().get(map.policies().owner_of(&known.name)));
         let rules = OtlpRules {
@@ -70,7 +71,11 @@ impl WritePath {
             true => None,
             false => Box::pin(self.write_metadata(context, database, &batch, &due)).await.map_err(for_retry)?,
         };
-        let stored = self.write_combined(context, database, Source::Samples(Arc::clone(&batch))).await;
+        let source = Source::Samples(Arc::clone(&batch));
+        let stored = match ids {
+            RequestIds::Router => self.write_combined(context, database, source).await,
+            _ => Box::pin(self.write(context, database, source, ids)).await,
+        };
         let mut summary = SampleSummary::of(&batch, &stored.map_err(for_retry)?, metadata_refusal)?;
         if batch.exemplars > 0 {
             summary.exemplars = Box::pin(self.write_exemplars(context, database, &batch)).await;
@@ -129,7 +134,9 @@ pub(crate) fn is_retryable(failure: &Failure) -> bool {
 /// Never blames the request for a failed write. Bad samples are refused one by one, so good ones would be lost.
 fn for_retry(FailedWrite { failure, .. }: FailedWrite) -> Failure {
     match failure.kind() {
-        Kind::Fix => Failure { code: Code::Unknown, message: format!("{}: {failure}", failure.code), ..failure },
+        Kind::Fix if failure.code != Code::RequestIdReused => {
+            Failure { code: Code::Unknown, message: format!("{}: {failure}", failure.code), ..failure }
+        }
         _ => failure,
     }
 }

@@ -66,7 +66,7 @@ impl WritePath {
                 frame: bytes.clone(),
                 ..Default::default()
             };
-            let positions = self.cluster.refused_series(context, request).await?;
+            let positions = self.cluster.refused_series(context, request).await?.series;
             let frame = self.run_job(bytes.len(), move || Frame::check_shared(bytes)).await;
             let frame = frame.map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
             let keyed = frame.keyed_series().zip(0..);

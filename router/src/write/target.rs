@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use meridian_client::{Database, Map};
+use meridian_client::{Database, FrameRouting, Map};
 use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{
@@ -22,13 +22,17 @@ const REGISTER_BYTES_MAX: usize = 512 << 10;
 /// Placeholder for the id of a database that does not exist yet. The catalogue counts from 1.
 const NOT_MADE: DatabaseId = DatabaseId(0);
 
-/// The database of some frames, and the version of the map by which they were checked and routed.
+/// The database of some frames, and the way in which they were checked and routed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Route {
     pub(super) database: DatabaseId,
-    pub(super) map_version: u64,
-    /// True if the frames may have the rows of several requests.
-    pub(super) is_shared: bool,
+    pub(super) routing: FrameRouting,
+}
+
+impl Route {
+    pub(super) fn new(database: DatabaseId, map: &Map) -> Self {
+        Self { database, routing: FrameRouting { map_version: map.version, ..FrameRouting::default() } }
+    }
 }
 
 impl WritePath {

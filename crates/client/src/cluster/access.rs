@@ -110,7 +110,7 @@ impl Cluster {
         &self,
         context: &Context,
         request: v1::RefusedSeriesRequest,
-    ) -> Result<Vec<u32>, Failure> {
+    ) -> Result<v1::RefusedSeriesReply, Failure> {
         let shard = ShardId(request.shard);
         let call = |_, address: Arc<str>| {
             let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
@@ -123,6 +123,6 @@ impl Cluster {
             async move { client.refused_series(request).await.map_err(|status| FailedAttempt::status(&status, false)) }
                 .boxed()
         };
-        Ok(self.on_leader(context, shard.into(), AttemptLimit::Repeatable, call).await?.into_inner().series)
+        Ok(self.on_leader(context, shard.into(), AttemptLimit::Repeatable, call).await?.into_inner())
     }
 }

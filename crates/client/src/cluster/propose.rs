@@ -39,6 +39,18 @@ pub struct Proposal {
     pub frame: Bytes,
 }
 
+/// The way in which a router has prepared a frame.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub struct FrameRouting {
+    /// Version of the map by which it was checked and routed.
+    pub map_version: u64,
+    /// True if it may have the rows of several requests.
+    pub is_shared: bool,
+    /// True if its series have passed the limits of their database already.
+    pub is_admitted: bool,
+}
+
 impl Proposal {
     fn newest_time(&self) -> Result<NewestTime, Failure> {
         let frame =
@@ -61,10 +73,11 @@ pub struct Written {
 impl Cluster {
     /// Stores a frame in its shard, at most once, whatever breaks on the way. Returns by the context's deadline.
     pub async fn propose(&self, context: &Context, proposal: Proposal) -> Result<Written, Failure> {
-        self.propose_routed(context, proposal, self.map().version, false).await
+        let routing = FrameRouting { map_version: self.map().version, ..FrameRouting::default() };
+        self.propose_routed(context, proposal, routing).await
     }
 
-    /// Like [`Cluster::propose`], for a frame that was checked and routed by this version of the map. After
+    /// Like [`Cluster::propose`], for a frame that was checked and routed by some version of the map. After
     /// [`Code::StaleCatalogue`], no attempt has stored the frame or ever will, so its rows may be routed again.
     ///
     /// A frame that `is_shared` by several requests waits at a seal only if an attempt may still be stored. Otherwise
@@ -74,25 +87,24 @@ impl Cluster {
         &self,
         context: &Context,
         proposal: Proposal,
-        map_version: u64,
-        is_shared: bool,
+        routing: FrameRouting,
     ) -> Result<Written, Failure> {
         let (unanswered, connections) = (AtomicU32::new(0), self.inner.channels.connections);
         // With more threads, shared frames come from one of their own, which must also serve their connection.
-        let is_apart = is_shared && self.inner.env.work.threads() > 2;
+        let is_apart = routing.is_shared && self.inner.env.work.threads() > 2;
         let connection = if is_apart { connections.get() } else { connections.index_of(proposal.shard.0) };
-        let sealed = match self.propose_to_leader(context, &proposal, (map_version, connection), &unanswered).await {
+        let sealed = match self.propose_to_leader(context, &proposal, (routing, connection), &unanswered).await {
             Err(failure) if failure.code == Code::Sealed => failure,
             other => return other,
         };
-        if is_shared && unanswered.load(Ordering::Relaxed) == 0 {
+        if routing.is_shared && unanswered.load(Ordering::Relaxed) == 0 {
             return Err(sealed);
         }
         // A seal may move or be lifted, and then let in an attempt that is still on its way. So the frame keeps its id
         // and its bytes until the border is published.
         let repeated = Box::pin(async {
             self.wait_at_seal(context, proposal.newest_time()?, sealed).await?;
-            self.propose_to_leader(context, &proposal, (map_version, connection), &unanswered).await
+            self.propose_to_leader(context, &proposal, (routing, connection), &unanswered).await
         });
         repeated.await.map_err(|failure| match unanswered.load(Ordering::Relaxed) {
             0 => failure,
@@ -100,13 +112,13 @@ impl Cluster {
         })
     }
 
-    /// Proposes a frame, and counts the attempts whose outcome stays unknown. `route` has the version of the map, and
+    /// Proposes a frame, and counts the attempts whose outcome stays unknown. `route` ends with
     /// the index of the connection.
     async fn propose_to_leader(
         &self,
         context: &Context,
         proposal: &Proposal,
-        route: (u64, usize),
+        route: (FrameRouting, usize),
         unanswered: &AtomicU32,
     ) -> Result<Written, Failure> {
         let call = |node, address| {
@@ -127,7 +139,7 @@ impl Cluster {
         &self,
         context: &Context,
         proposal: &Proposal,
-        (map_version, connection): (u64, usize),
+        (routing, connection): (FrameRouting, usize),
         node: NodeId,
         address: Arc<str>,
     ) -> Result<Written, FailedAttempt> {
@@ -136,7 +148,7 @@ impl Cluster {
             call: 0,
             shard: proposal.shard.0,
             incarnation: incarnation_of(&map, proposal.shard)?,
-            map_version,
+            map_version: routing.map_version,
             database: proposal.database.0,
             request: Some(proposal.request.into()),
             pending_from: proposal.pending_from,
@@ -145,6 +157,7 @@ impl Cluster {
             traceparent: context.traceparent().to_owned(),
             cluster_version: map.cluster_version.number(),
             knows_seals: true,
+            is_admitted: routing.is_admitted,
         };
         let pipe = self.inner.pipes.to(self, node, connection, &address);
         match pipe.call(frame).await? {

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::malformed;
 use super::rows::{Format, Layout, Printer};
 use crate::failure::CliError;
-use crate::terminal::output::counted;
+use crate::terminal::output::{self, counted};
 
 #[derive(Deserialize)]
 struct PromqlAnswer<'a> {
@@ -71,10 +71,11 @@ pub(super) fn write(
     Ok([answer.warnings, answer.infos, vec![counted(rows, "row")]].concat().join("\n"))
 }
 
-/// Converts an answer to CSV.
+/// Converts an answer to CSV, and prints its annotations on stderr.
 pub(super) fn to_csv(json: &[u8]) -> Result<Vec<u8>, CliError> {
-    let mut csv = Vec::new();
-    write_rows(&parse(json)?.data, Format::Csv, &OutputZone::UTC, |part| {
+    let (answer, mut csv) = (parse(json)?, Vec::new());
+    answer.warnings.iter().chain(&answer.infos).for_each(|note| output::say(note));
+    write_rows(&answer.data, Format::Csv, &OutputZone::UTC, |part| {
         csv.extend(part);
         Ok(())
     })?;

@@ -87,6 +87,7 @@ async fn receive(
         let cut = || Failure::new(Code::Unreachable, "the response was cut off");
         let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
         take(&part)?;
+        part.warnings.iter().for_each(|text| output::say(&format!("warning: {text}")));
         if let Some(rows) = part.rows_changed {
             output::say(&format!("{} affected", output::counted(rows, "row")));
         }

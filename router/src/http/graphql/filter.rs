@@ -1,8 +1,9 @@
 //! The argument `where`, and its translation into a `Select`. Pure.
 
+use jiff::tz::TimeZone;
 use juniper::{GraphQLEnum, GraphQLInputObject};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, TimeError, TimeRange, Timestamp, Value, parse_time};
+use meridian_types::{Code, Failure, TimeError, TimeRange, Timestamp, Value, parse_time_in};
 
 use super::value::FieldValue;
 
@@ -62,9 +63,15 @@ impl Filter {
     }
 
     /// Returns a query with these conditions. `fields` has the types, if they are needed.
-    pub(super) fn into_select(self, fields: &[v1::Column], now: Timestamp) -> Result<v1::Select, Failure> {
+    pub(super) fn into_select(
+        self,
+        fields: &[v1::Column],
+        now: Timestamp,
+        zone: &TimeZone,
+    ) -> Result<v1::Select, Failure> {
         let invalid = |error: TimeError| Failure::new(Code::BadQuery, error.to_string());
-        let time = |text: Option<String>, open| text.map_or(Ok(open), |text| parse_time(&text, now)).map_err(invalid);
+        let time =
+            |text: Option<String>, open| text.map_or(Ok(open), |text| parse_time_in(&text, now, zone)).map_err(invalid);
         let range = TimeRange::new(time(self.start, Timestamp::MIN)?, time(self.end, Timestamp::END)?);
         Ok(v1::Select {
             range: Some(range.map_err(invalid)?.into()),

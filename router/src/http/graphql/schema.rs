@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use jiff::tz::TimeZone;
 use juniper::{EmptyMutation, EmptySubscription, GraphQLEnum, RootNode, graphql_object};
 use meridian_proto::{ResultRow, v1};
 use meridian_types::{Code, Failure, Timestamp, Value, did_you_mean, parse_duration};
@@ -92,7 +93,7 @@ impl Measurement {
         #[graphql(desc = "Each combination of these tags is a group.")] group_by: Option<Vec<String>>,
         limit_per_group: Option<i32>,
     ) -> Resolved<Vec<Row>> {
-        let Some(filtered) = self.select(context, filter)? else { return Ok(Vec::new()) };
+        let Some(filtered) = self.select(context, filter, &TimeZone::UTC)? else { return Ok(Vec::new()) };
         let select = v1::Select {
             fields: fields.unwrap_or_default(),
             descending: descending.unwrap_or_default(),
@@ -118,12 +119,17 @@ impl Measurement {
             String,
         >,
         #[graphql(desc = "The length in calendar months, in place of `every`.")] every_months: Option<i32>,
-        #[graphql(desc = "The zone in which windows begin, such as `Europe/Oslo`.")] time_zone: Option<String>,
+        #[graphql(desc = "The zone of windows and of dates, such as `Europe/Oslo`.")] time_zone: Option<String>,
         #[graphql(desc = "Each combination of these tags has its own windows.")] group_by: Option<Vec<String>>,
         #[graphql(desc = "Puts the newest first.")] descending: Option<bool>,
         limit: Option<i32>,
     ) -> Resolved<Vec<Window>> {
-        let Some(filtered) = self.select(context, filter)? else { return Ok(Vec::new()) };
+        let zone = match time_zone.as_deref() {
+            None | Some("" | "UTC") => TimeZone::UTC,
+            Some(name) => TimeZone::get(name)
+                .map_err(|_| invalid(format!("invalid time zone {:?}: use one such as Europe/Oslo", clip(name, 64))))?,
+        };
+        let Some(filtered) = self.select(context, filter, &zone)? else { return Ok(Vec::new()) };
         let every = every.map(|text| parse_duration(&text)).transpose().map_err(|error| invalid(error.to_string()))?;
         if every.is_some_and(|every| every.nanos() == 0) || every_months == Some(0) {
             return Err(invalid(
@@ -134,7 +140,7 @@ impl Measurement {
             fields: vec![field],
             every: every.unwrap_or_default().nanos(),
             every_months: count("everyMonths", every_months)?.unwrap_or_default(),
-            time_zone: time_zone.unwrap_or_default(),
+            time_zone: time_zone.filter(|_| every.is_some() || every_months.is_some()).unwrap_or_default(),
             group_by: group_by.unwrap_or_default(),
             descending: descending.unwrap_or_default(),
             limit: count("limit", limit)?.map(u64::from),
@@ -165,12 +171,12 @@ impl Measurement {
     }
 
     /// Returns the query of the rows that pass a filter, once the types that it needs are read.
-    fn select(&self, reads: &Reads, filter: Option<Filter>) -> Resolved<Option<v1::Select>> {
+    fn select(&self, reads: &Reads, filter: Option<Filter>, zone: &TimeZone) -> Resolved<Option<v1::Select>> {
         let filter = filter.unwrap_or_default();
         let select = if filter.needs_types() {
-            self.with_schema(reads, |schema| Ok(filter.into_select(&schema.fields, reads.now)?))?
+            self.with_schema(reads, |schema| Ok(filter.into_select(&schema.fields, reads.now, zone)?))?
         } else {
-            Some(filter.into_select(&[], reads.now)?)
+            Some(filter.into_select(&[], reads.now, zone)?)
         };
         let (database, measurement) = (self.database.clone(), self.name.clone());
         Ok(select.map(|select| v1::Select { database, measurement, ..select }))

@@ -19,6 +19,9 @@ pub(in crate::http) struct InfluxqlParameters {
     /// The retention policy of names without one.
     #[param(example = "autogen")]
     rp: Option<String>,
+    /// The same as `db`, in the words of InfluxDB 2.
+    #[param(example = "demo")]
+    bucket: Option<String>,
     /// Gives times as numbers of `ns`, `u`, `ms`, `s`, `m` or `h`, in place of RFC 3339.
     #[param(example = "ms")]
     epoch: Option<String>,

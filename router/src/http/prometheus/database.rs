@@ -12,7 +12,7 @@ use crate::auth::Caller;
 use crate::http::parameters::{KnownParameters, Parameters};
 use crate::http::write::bad_request;
 use crate::http::{HttpState, guard};
-use crate::tenant;
+use crate::named_database::{DATABASE_PARAMETERS, NamedDatabase};
 
 /// Start of the paths at which InfluxDB 1 serves remote write and read.
 const INFLUXDB_PREFIX: &str = "/api/v1/prom/";
@@ -33,26 +33,26 @@ impl FromRequestParts<Arc<HttpState>> for MetricsDatabase {
 }
 
 pub(super) async fn database_of_url(router: &HttpState, parts: &mut Parts) -> Result<String, Failure> {
-    let is_influxdb = parts.uri.path().starts_with(INFLUXDB_PREFIX);
-    let used: &[&str] = if is_influxdb { &["db", "rp"] } else { &[] };
-    let parameters = Parameters::ignoring_unknown(&parts.uri, KnownParameters { used, inert: &[], refused: &REFUSED })?;
+    let uri = parts.uri.clone();
+    let known = KnownParameters { used: &DATABASE_PARAMETERS, inert: &[], refused: &REFUSED };
+    let parameters = Parameters::ignoring_unknown(&uri, known)?;
     let caller: &Arc<Caller> = parts.extensions.get().expect("the guard adds it to each request");
     router.ignored_input.note("prometheus_api", caller, &parameters.ignored);
-    if !is_influxdb {
-        return database_of_path(router, parts).await;
+    let named = parameters.database(&router.config, &parts.headers)?;
+    if uri.path().starts_with(INFLUXDB_PREFIX) {
+        return named.required("db");
     }
-    let named = match (parameters.text("db"), parameters.text("rp")) {
-        ("", _) => return Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into())),
-        (database, "") => database.to_owned(),
-        (database, policy) => format!("{database}/{policy}"),
-    };
-    tenant::database_of(&router.config, &parts.headers, Some(named))
+    with_path(router, parts, named).await
 }
 
-/// Returns the database of the prefix `/prometheus/NAME` or of a tenant header, or else that of the settings.
-pub(super) async fn database_of_path(router: &HttpState, parts: &mut Parts) -> Result<String, Failure> {
-    let named = path_segment(parts, "database").await?;
-    tenant::database_of(&router.config, &parts.headers, named)
+/// Adds the database of the prefix `/prometheus/NAME`. A request that names none means that of the settings.
+pub(super) async fn with_path(
+    router: &HttpState,
+    parts: &mut Parts,
+    mut named: NamedDatabase,
+) -> Result<String, Failure> {
+    named.add("the path", &path_segment(parts, "database").await?.unwrap_or_default())?;
+    Ok(named.name_or(&router.config.prometheus_database))
 }
 
 /// Returns the decoded segment of the path that its route calls `name`.

@@ -9,6 +9,7 @@ use crate::clip::clip;
 use crate::http::parameters::{FormPairs, KnownParameters, Parameters, form_pairs};
 use crate::http::write::bad_request;
 use crate::ignored_input::IgnoredInput;
+use crate::named_database::DATABASE_PARAMETERS;
 
 /// Like all parameters whose names end in brackets, it may be repeated.
 pub(super) const SELECTORS: &str = "match[]";
@@ -43,7 +44,7 @@ impl<'a> ApiForm<'a> {
         used: &[&str],
         ignored: IgnoredInput,
     ) -> Result<Self, Failure> {
-        let used = [used, &["timeout", "dedup"]].concat();
+        let used = [used, &["timeout", "dedup"], &DATABASE_PARAMETERS].concat();
         let known = KnownParameters { used: &used, inert: &INERT, refused: &REFUSED };
         let mut form = Self::default();
         form.parameters.ignored = ignored;

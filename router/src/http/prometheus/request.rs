@@ -14,7 +14,7 @@ use meridian_promql::{PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTi
 use meridian_types::{Access, Code, Failure, Reservation};
 
 use super::ApiResponse;
-use super::database::{database_of_path, path_segment};
+use super::database::{path_segment, with_path};
 use super::envelope::{ApiError, QueryStage, reply_body, with_statistics};
 use super::form::ApiForm;
 use crate::auth::{Caller, RequestContext};
@@ -25,6 +25,7 @@ use crate::http::write::{bad_request, traceparent};
 use crate::http::{HttpState, body};
 use crate::ignored_input::IgnoredInput;
 use crate::lookup::{database_in, pair_labels};
+use crate::named_database::NamedDatabase;
 use crate::query::{TextQuery, TextReply};
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -44,7 +45,7 @@ pub(in crate::http) struct ApiRequest {
     query: String,
     content_type: String,
     body: Bytes,
-    /// Headers that are ignored.
+    /// Headers and bodies that are ignored.
     ignored: IgnoredInput,
     _held: Reservation,
 }
@@ -55,7 +56,6 @@ impl FromRequest<Arc<HttpState>> for ApiRequest {
     async fn from_request(request: Request, router: &Arc<HttpState>) -> Result<Self, ApiError> {
         let (mut parts, body) = request.into_parts();
         let context = context_of(router, &parts);
-        let database = database_of_path(router, &mut parts).await?;
         let label = path_segment(&mut parts, "label").await?.unwrap_or_default();
         let mut ignored = IgnoredInput::default();
         let (body, mut held) = body::read_form(router, &context, &parts.headers, body, &mut ignored).await?;
@@ -67,7 +67,11 @@ impl FromRequest<Arc<HttpState>> for ApiRequest {
         let rest = rest.map_err(|_| bad_request("the URL is not UTF-8: percent-encode its parameters".into()))?;
         let query = [parts.uri.query().unwrap_or_default(), rest.unwrap_or_default()].concat();
         body::reserve_form(&mut held, query.as_bytes())?;
-        let router = Arc::clone(router);
+        let mut named = NamedDatabase::default().with_headers(&router.config, &parts.headers)?;
+        for (name, value) in [form_pairs(query.as_bytes())?, body_pairs(&body, &content_type, &mut ignored)?].concat() {
+            named.add_parameter(&name, &value)?;
+        }
+        let (database, router) = (with_path(router, &mut parts, named).await?, Arc::clone(router));
         Ok(Self { label, database, router, context, query, content_type, body, ignored, _held: held })
     }
 }
@@ -75,9 +79,8 @@ impl FromRequest<Arc<HttpState>> for ApiRequest {
 impl ApiRequest {
     /// Returns the parameters of a path that takes those `used`, and reports the ones that it ignores.
     pub(super) fn form(&self, used: &[&str]) -> Result<ApiForm<'_>, Failure> {
-        let mut ignored = self.ignored.clone();
-        let body = self.body_pairs(&mut ignored)?;
-        let form = ApiForm::new(&self.query, body, used, ignored)?;
+        let body = body_pairs(&self.body, &self.content_type, &mut IgnoredInput::default())?;
+        let form = ApiForm::new(&self.query, body, used, self.ignored.clone())?;
         self.router.ignored_input.note("prometheus_api", &self.context.caller, &form.parameters.ignored);
         Ok(form)
     }
@@ -143,18 +146,6 @@ impl ApiRequest {
         run(&*self.router.env.work, Class::LongScan, job).await
     }
 
-    fn body_pairs(&self, ignored: &mut IgnoredInput) -> Result<FormPairs<'_>, Failure> {
-        // An empty body may have any type: vmalert calls it JSON.
-        if self.body.is_empty() || self.content_type.to_ascii_lowercase().starts_with(FORM) {
-            return form_pairs(&self.body);
-        }
-        if let Some(boundary) = multipart::boundary(&self.content_type) {
-            return multipart::fields(&self.body, boundary);
-        }
-        ignored.add(format_args!("a body that is not a form"));
-        Ok(Vec::new())
-    }
-
     async fn run(&self, form: &ApiForm<'_>, query: TextQuery) -> Result<TextReply, ApiError> {
         let timeout = form.duration("timeout")?.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
         let deadline = self.router.env.clock.now() + timeout.min(self.router.config.query_timeout());
@@ -194,6 +185,18 @@ pub(super) async fn run_query(
         let is_late = router.env.clock.now() + Duration::from_millis(1) >= deadline;
         ApiError { failure, stage: if is_late { QueryStage::PastDeadline } else { QueryStage::Running } }
     })
+}
+
+fn body_pairs<'a>(body: &'a [u8], content_type: &str, ignored: &mut IgnoredInput) -> Result<FormPairs<'a>, Failure> {
+    // An empty body may have any type: vmalert calls it JSON.
+    if body.is_empty() || content_type.to_ascii_lowercase().starts_with(FORM) {
+        return form_pairs(body);
+    }
+    if let Some(boundary) = multipart::boundary(content_type) {
+        return multipart::fields(body, boundary);
+    }
+    ignored.add(format_args!("a body that is not a form"));
+    Ok(Vec::new())
 }
 
 fn check_size(body: &[u8]) -> Result<(), Failure> {

@@ -12,8 +12,8 @@ use serde_json::value::RawValue;
 
 use crate::clip::clip;
 use crate::http::answer::{BodyV2, Dialect, all_stored};
-use crate::http::key;
 use crate::http::write::{bad_request, precision};
+use crate::idempotency;
 use crate::write::{FailedWrite, Refusal, RequestIds, WriteSummary};
 
 /// Bytes before the content of a client's ping or pong.
@@ -99,7 +99,7 @@ impl RequestId {
 
 impl WriteMessage {
     pub(super) fn options(&self) -> Result<(Option<Precision>, RequestIds), Failure> {
-        let session = self.key.as_ref().map(|key| key::session(key.as_bytes())).transpose()?;
+        let session = self.key.as_ref().map(|key| idempotency::session(key.as_bytes())).transpose()?;
         let precision = precision(Dialect::V2, self.precision.as_deref().unwrap_or_default())?;
         Ok((precision, session.map_or(RequestIds::Router, RequestIds::IdempotencyKey)))
     }

@@ -75,12 +75,7 @@ impl Session<'_> {
             Command::Sql { text, kind: StatementKind::CopyIn } => {
                 Some(format!("COPY {}", self.copy_in(text, portal).await?))
             }
-            Command::Sql { kind, .. } => {
-                if *kind == StatementKind::Delete && !self.transaction.is_explicit {
-                    self.store_changes().await?;
-                }
-                self.send_answer(portal, rows_max).await?
-            }
+            Command::Sql { .. } => self.send_answer(portal, rows_max).await?,
             Command::Declare { .. } => self.declare(portal).await.map(|()| Some("DECLARE CURSOR".to_owned()))?,
             Command::Fetch { .. } => self.fetch(portal, rows_max).await?,
             Command::Transaction(command) => Some(self.control(command).await?.to_owned()),
@@ -144,7 +139,6 @@ impl Session<'_> {
         for (name, value, is_local) in std::mem::take(&mut done.settings) {
             self.set(&name, Some(&value), is_local)?;
         }
-        self.changes.lock().has_stored |= done.command == "DELETE";
         Ok(Some(match &*done.command {
             "SELECT" => format!("SELECT {sent}"),
             command @ ("INSERT 0" | "DELETE" | "COPY") => format!("{command} {}", done.rows),

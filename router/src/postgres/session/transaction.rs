@@ -51,8 +51,9 @@ impl Session<'_> {
     pub(super) async fn control(&mut self, command: &TransactionCommand) -> Result<&'static str, SessionError> {
         Ok(match command {
             TransactionCommand::Begin(tag, modes) => {
-                self.transaction.is_explicit = true;
+                // As in PostgreSQL, a `BEGIN` that fails opens no transaction.
                 modes.iter().try_for_each(|(name, value)| self.set(name, Some(value), true))?;
+                self.transaction.is_explicit = true;
                 tag
             }
             TransactionCommand::Commit if !self.transaction.has_failed => {
@@ -116,13 +117,16 @@ impl Session<'_> {
             self.fill_held_cursors().await?;
             self.store_changes().await
         };
-        let committed = committed.await;
+        let committed = committed.await.map_err(|error| match error {
+            SessionError::Sql(error) => self.changes.lock().outcome_of(error).into(),
+            SessionError::Closed => SessionError::Closed,
+        });
         self.end_transaction(committed.is_ok());
         committed
     }
 
     /// Makes the held changes. No cancel interrupts that, since it would leave a part of them.
-    pub(super) async fn store_changes(&mut self) -> Result<(), SessionError> {
+    async fn store_changes(&mut self) -> Result<(), SessionError> {
         if self.changes.lock().len() == 0 {
             return Ok(());
         }
@@ -143,11 +147,8 @@ impl Session<'_> {
     }
 
     /// Aborts the transaction after an error, and returns that as the client gets it.
-    pub(super) fn abort(&mut self, mut error: SqlError) -> SqlError {
-        if self.changes.lock().has_stored {
-            error.message +=
-                "; the earlier changes of this transaction stay, because a DELETE or their size has stored them";
-        }
+    pub(super) fn abort(&mut self, error: SqlError) -> SqlError {
+        let error = self.changes.lock().outcome_of(error);
         if self.transaction.is_explicit {
             self.undo_since_savepoint(true);
             self.transaction.has_failed = true;

@@ -11,10 +11,11 @@ use meridian_types::{Access, ClusterVersion, Code, Failure, PolicyAction, Policy
 use super::RunInput;
 use crate::auth::{Caller, RequestContext};
 use crate::catalogue::described;
+use crate::idempotency::StatementIds;
 use crate::lookup::{database_in, needs_upgrade};
 use crate::query::QueryService;
 use crate::tags::may_have_metric;
-use crate::write::RequestIds;
+use crate::write::{RequestIds, check_birth};
 
 /// Selections of one statement that are deleted at a time.
 const DELETES_AT_ONCE: usize = 16;
@@ -28,12 +29,14 @@ impl QueryService {
         context: &RequestContext,
         map: &Map,
         change: Change,
+        ids: &mut StatementIds,
     ) -> Result<RunInput, Failure> {
         self.authorize_change(&context.caller, map, &change)?;
+        self.check_key(&context.caller, &change)?;
         let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
         let changed = match change {
             Change::Write { database, rows } => {
-                let refused = self.writes.write_output(context, &database, rows).await?;
+                let refused = self.writes.write_output(context, &database, rows, ids.next_write()?, None).await?;
                 return Ok(refused.map_or(RunInput::Nothing, |(rows, reason)| RunInput::Refused(rows, reason)));
             }
             Change::CreateContinuous(definition) => self.catalogue.create_continuous(context, definition).await,
@@ -49,8 +52,8 @@ impl QueryService {
                 dropped => dropped,
             },
             Change::DropMeasurement { databases, measurement } if is_upgraded => {
-                let ids = databases.iter().map(|name| database_in(map, name).map(|database| database.id));
-                let ids = ids.collect::<Result<Vec<_>, _>>()?;
+                let stored = databases.iter().map(|name| database_in(map, name).map(|database| database.id));
+                let stored = stored.collect::<Result<Vec<_>, _>>()?;
                 for name in &databases {
                     let (database, all) = (database_in(map, name)?, all_rows(&measurement, false)?);
                     Box::pin(self.catalogue.protect_rollups(context, &database, &all)).await?;
@@ -59,30 +62,48 @@ impl QueryService {
                 if let Some(consistency) = &context.consistency {
                     consistency.note_untracked_change();
                 }
-                let dropping = self.cluster.drop_measurement(context, &ids, &measurement);
+                let dropping = self.cluster.drop_measurement(context, &stored, &measurement);
                 self.auth.audited(&context.caller, "drop measurement", &object, dropping).await?;
                 tracing::info!(?databases, measurement, peer = %context.principal, "dropped");
                 let mut selections = Vec::new();
-                for (name, id) in databases.into_iter().zip(ids) {
+                for (name, id) in databases.into_iter().zip(stored) {
                     if may_have_metric(map, id, &measurement) {
                         selections.push((name, all_rows(&measurement, true)?));
                     } else if measurement == MEASUREMENT && map.fields(id, EXEMPLAR_MEASUREMENT).is_some() {
                         selections.push((name, all_rows(EXEMPLAR_MEASUREMENT, false)?));
                     }
                 }
-                self.delete_each(context, map, selections).await.map_err(|failure| done_in_part(&failure))
+                self.delete_each(context, map, selections, ids).await.map_err(|failure| done_in_part(&failure))
             }
             Change::DropMeasurement { databases, measurement } => {
                 let all = all_rows(&measurement, false)?;
-                self.delete_each(context, map, databases.into_iter().map(|name| (name, all.clone())).collect()).await
+                let selections = databases.into_iter().map(|name| (name, all.clone())).collect();
+                self.delete_each(context, map, selections, ids).await
             }
-            Change::Delete(selections) if is_upgraded => self.delete_each(context, map, selections).await,
-            Change::Delete(selections) => self.delete_each(context, map, without_lists(selections)?).await,
+            Change::Delete(selections) if is_upgraded => self.delete_each(context, map, selections, ids).await,
+            Change::Delete(selections) => self.delete_each(context, map, without_lists(selections)?, ids).await,
         };
         changed.map(|()| RunInput::Nothing)
     }
 
-    fn authorize_change(&self, caller: &Caller, map: &Map, change: &Change) -> Result<(), Failure> {
+    /// Refuses a key that cannot take effect. The catalogue has no request ids, but creating twice does no harm.
+    fn check_key(&self, caller: &Caller, change: &Change) -> Result<(), Failure> {
+        match change {
+            Change::Write { .. } | Change::Delete(_) => {
+                check_birth(caller.key.ids()?, self.cluster.clock().plausible().latest)
+            }
+            Change::Policy(change) if matches!(change.action, PolicyAction::CreateDatabase | PolicyAction::Create) => {
+                Ok(())
+            }
+            Change::CreateContinuous(_) | Change::KillQuery(_) => Ok(()),
+            Change::Policy(_)
+            | Change::DropContinuous { .. }
+            | Change::DropDatabase(_)
+            | Change::DropMeasurement { .. } => caller.key.refuse("this DROP or ALTER"),
+        }
+    }
+
+    pub(super) fn authorize_change(&self, caller: &Caller, map: &Map, change: &Change) -> Result<(), Failure> {
         match change {
             // Telegraf sends this before its first write.
             Change::Policy(change)
@@ -117,9 +138,12 @@ impl QueryService {
         context: &RequestContext,
         map: &Map,
         selections: Vec<(String, Selection)>,
+        ids: &mut StatementIds,
     ) -> Result<(), Failure> {
-        for some in selections.chunks(DELETES_AT_ONCE) {
-            let deletes = some.iter().map(|(name, selection)| self.delete_planned(context, map, name, selection));
+        let ids = ids.next_delete(selections.len())?;
+        for (some, ids) in selections.chunks(DELETES_AT_ONCE).zip(ids.chunks(DELETES_AT_ONCE)) {
+            let deletes =
+                some.iter().zip(ids).map(|((name, rows), ids)| self.delete_planned(context, map, name, rows, *ids));
             match join_all(deletes).await.into_iter().find_map(Result::err) {
                 None => {}
                 Some(failure) if selections.len() == 1 => return Err(failure),
@@ -135,9 +159,10 @@ impl QueryService {
         map: &Map,
         name: &str,
         selection: &Selection,
+        ids: RequestIds,
     ) -> Result<(), Failure> {
         let database = database_in(map, name)?;
-        let deleting = self.deletes.delete_checked(context, &database, selection, RequestIds::Router);
+        let deleting = self.deletes.delete_checked(context, &database, selection, ids);
         self.deletes.log_delete("influxql", context, (name, selection), deleting).await.map(drop)
     }
 }

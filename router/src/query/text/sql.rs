@@ -1,7 +1,8 @@
 //! Queries in SQL. A worker process plans and computes each, and this module gets for it what it asks for, as far as
 //! the caller may have that. Why: docs/internals/design/sql.md.
 
-mod held; // the changes of a transaction
+mod commit; // checks and makes the changes of a transaction
+mod held; // these changes, while they wait
 mod questions; // answers to the questions of a worker
 mod workers; // the pool of processes
 
@@ -13,13 +14,14 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use meridian_influxql::{Format, InfluxqlQuery};
 use meridian_sql_wire::{
-    Completion, CopyPart, Description, FromWorker, Parameters, SqlError, SqlInput, SqlRequest, ToWorker,
+    Completion, CopyPart, Description, FromWorker, Parameters, SqlError, SqlInput, SqlRequest, SqlToken, ToWorker,
+    tokens,
 };
 use meridian_types::limits::SQL_STATEMENT_BYTES_MAX;
-use meridian_types::{ALL_DATABASES, Access, ClusterVersion, Code, Failure};
+use meridian_types::{ALL_DATABASES, Access, ClusterVersion, Code, Failure, Timestamp};
 use parking_lot::Mutex;
 
-use self::held::CommitQuery;
+use self::commit::{CommitQuery, commit};
 pub(crate) use self::held::{HeldChanges, SharedChanges};
 use self::questions::WorkerQuestions;
 pub(crate) use self::workers::SqlWorkers;
@@ -57,8 +59,10 @@ struct SqlQuery {
     body: Bytes,
     /// True if a client has written the statement, so that it may take any time.
     is_from_client: bool,
-    /// Those of its transaction. Without one, it makes its changes at once.
-    changes: Option<SharedChanges>,
+    /// Those of its transaction.
+    changes: SharedChanges,
+    /// True if it is a transaction of its own.
+    commits: bool,
     /// The last error of the statement itself. A `Failure` has no place for its SQLSTATE.
     error: Arc<Mutex<Option<SqlError>>>,
 }
@@ -96,24 +100,19 @@ impl QueryService {
         self.start_sql(context, request, body, true, Some(changes)).await
     }
 
-    /// Makes the changes that a transaction holds. They are gone afterwards, even if it fails.
+    /// Makes the changes that a transaction holds.
     pub(crate) async fn commit_sql(
         self: &Arc<Self>,
         context: RequestContext,
         database: &str,
         changes: &SharedChanges,
     ) -> Result<(), SqlError> {
-        let all = changes.lock().all();
+        let all = changes.lock().changes.clone();
+        held::check_rows_differ(&all)?;
         let (summary, span) =
             (QuerySummary::new("sql", database, "COMMIT", 0), tracing::info_span!("ask", endpoint = "sql"));
-        let committed = match held::check(&all) {
-            Ok(()) => self.start_query(context, CommitQuery(all), summary, span, is_long).await.map_err(SqlError::from),
-            Err(error) => Err(error),
-        };
-        let mut changes = changes.lock();
-        changes.truncate(0);
-        changes.has_stored |= committed.is_ok();
-        committed.map(drop)
+        self.start_query(context, CommitQuery(Arc::clone(changes)), summary, span, is_long).await?;
+        Ok(())
     }
 
     /// Answers a statement that the router has written. It needs no role to begin.
@@ -179,9 +178,15 @@ impl QueryService {
         let span =
             tracing::info_span!("ask", endpoint = "sql", trace = context.trace.as_ref().map(tracing::field::display));
         let error = Arc::<Mutex<Option<SqlError>>>::default();
-        let query = SqlQuery { request, body, is_from_client, changes, error: Arc::clone(&error) };
+        let (commits, changes) = (changes.is_none(), changes.unwrap_or_else(|| HeldChanges::new(self.budget.hold())));
+        let own_changes = commits.then(|| Arc::clone(&changes));
+        let query = SqlQuery { request, body, is_from_client, changes, commits, error: Arc::clone(&error) };
         let with_sqlstate = move |failure: Failure| {
-            error.lock().take().filter(|own| own.to_failure() == failure).unwrap_or_else(|| failure.into())
+            let error = error.lock().take().filter(|own| own.to_failure() == failure).unwrap_or_else(|| failure.into());
+            match &own_changes {
+                Some(changes) => changes.lock().outcome_of(error),
+                None => error,
+            }
         };
         let (first, rest) = self.start_query(context, query, summary, span, is_long).await.map_err(&with_sqlstate)?;
         let (first_bytes, mut first) = (data_bytes(&first), first.into_iter());
@@ -228,7 +233,11 @@ impl Query for SqlQuery {
         };
         // A quick statement ends before the worker's memory is first checked.
         driver.usage.peak_memory_bytes.fetch_max(lease.give_back() as usize, Ordering::Relaxed);
-        for part in outcome? {
+        let parts = outcome?;
+        if self.commits && self.changes.lock().len() > 0 {
+            Box::pin(commit(driver, &self.changes, None)).await?;
+        }
+        for part in parts {
             driver.send(part).await?;
         }
         Ok(())
@@ -250,6 +259,21 @@ impl SqlQuery {
         named.try_for_each(|name| service.slots.admit_query(&map, name, &mut driver.slots))
     }
 
+    /// Returns the time of `now()`.
+    fn now(&self, driver: &QueryDriver<'_, SqlPart>) -> Timestamp {
+        let is_change = |_: &Timestamp| {
+            let SqlInput::Statement(text) = &self.request.input else { return false };
+            let Some((_, SqlToken::Word(verb))) = tokens(text).next() else { return false };
+            verb.eq_ignore_ascii_case("insert") || verb.eq_ignore_ascii_case("delete")
+        };
+        driver.context.caller.key.time().filter(is_change).unwrap_or_else(|| driver.service.env.clock.wall())
+    }
+
+    /// Keeps the SQLSTATE of an error for the client.
+    fn fail_with(&self, error: SqlError) -> Failure {
+        self.error.lock().insert(error).to_failure()
+    }
+
     /// Serves the worker until it has ended the request. Returns the parts that are left to send, or the failure of
     /// the statement. After an outer error, the worker is in an unknown state.
     async fn converse(
@@ -258,10 +282,10 @@ impl SqlQuery {
         mut worker: WorkerConnection<'_>,
     ) -> Result<Result<Vec<SqlPart>, Failure>, Failure> {
         let has_row_field = driver.map.map().cluster_version() >= ClusterVersion::V0_4;
-        let (request, now) = (Box::new(self.request.clone()), driver.service.env.clock.wall().nanos());
+        let (request, now) = (Box::new(self.request.clone()), self.now(driver).nanos());
         let mut parsing = Some(driver.trace_parsing());
         worker.send(&ToWorker::Run { request, now, has_row_field }, &self.body).await?;
-        let mut questions = WorkerQuestions::new(driver, &self.request.session, self.changes.clone());
+        let mut questions = WorkerQuestions::new(driver, self);
         // Held back until there is data, because a query that has sent anything cannot begin again.
         let mut description = Some(Description::default());
         let mut failed = None;
@@ -292,7 +316,7 @@ impl SqlQuery {
                             let description = description.map(SqlPart::Description);
                             Ok(description.into_iter().chain([SqlPart::End(completion)]).collect())
                         }
-                        (None, Err(error)) => Err(self.error.lock().insert(error).to_failure()),
+                        (None, Err(error)) => Err(self.fail_with(error)),
                     });
                 }
                 (question, body) => {

@@ -59,6 +59,7 @@ fn rules_of(version: u64, fields: &[(&str, &str, FieldType)]) -> Rules {
         one_frame: false,
         by_number: true,
         registered: false,
+        assumes_fields: false,
         refused_series: None,
     }
 }

@@ -1,28 +1,17 @@
-//! The changes of tables that wait for the end of their transaction, and the commit that makes them. A commit is a
-//! sequence of ordinary writes, so it is not atomic.
+//! The changes of tables that wait for the end of their transaction, and what its statements see of them. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_language::{Change, OutputRow};
-use meridian_sql_wire::{InsertedRow, SqlError, TableAction, TableChange, TableEntry, check_distinct};
+use meridian_query::{MatchOp, Matcher, Plan, Predicate, Selection};
+use meridian_sql_wire::{SqlError, TableAction, TableChange, TableEntry, check_distinct};
 use meridian_sql_wire::{decode_rows_of_insert, encode_rows_of_insert};
-use meridian_types::{ClusterVersion, Code, Failure, Reservation};
+use meridian_types::{Code, Failure, Reservation, TimeRange};
 use parking_lot::Mutex;
-
-use super::SqlPart;
-use crate::lookup::{database_in, needs_upgrade};
-use crate::query::text::catalogue::MapCatalogue;
-use crate::query::text::{RunInput, change};
-use crate::query::{Query, QueryDriver};
 
 /// Memory of a change beside its names and its rows.
 const CHANGE_BYTES: usize = 256;
-/// Size from which the rows of a commit are written.
-const WRITE_BYTES: usize = 1 << 20;
-const NOT_ATOMIC: &str =
-    "a commit is not atomic over several shards or statements, so other changes of it may be stored";
 
 /// Shared by a session and its running statement.
 pub(crate) type SharedChanges = Arc<Mutex<HeldChanges>>;
@@ -30,24 +19,29 @@ pub(crate) type SharedChanges = Arc<Mutex<HeldChanges>>;
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct HeldChanges {
-    changes: Vec<HeldChange>,
+    pub(super) changes: Vec<HeldChange>,
+    /// A transaction has either these or other changes.
+    pub(super) deletes: Vec<HeldDelete>,
     /// The places of the changes of each table: first those that create or drop it, and then its inserts.
     places: BTreeMap<(String, String), [Vec<usize>; 2]>,
     held: Reservation,
-    /// True if something of this transaction has taken effect, which no rollback undoes.
+    /// True if something of this transaction has or may have taken effect, which no rollback undoes.
     pub(crate) has_stored: bool,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct HeldChange {
     /// An insert has no rows here.
-    change: TableChange,
+    pub(super) change: TableChange,
     /// The rows, which take a fraction of the memory in this form.
-    rows: Bytes,
+    pub(super) rows: Bytes,
 }
 
-/// Makes all changes of a transaction.
-pub(super) struct CommitQuery(pub(super) Vec<HeldChange>);
+#[derive(Clone, Debug)]
+pub(super) struct HeldDelete {
+    pub(super) database: String,
+    pub(super) selection: Selection,
+}
 
 impl HeldChange {
     pub(super) fn new(mut change: TableChange) -> Self {
@@ -65,21 +59,47 @@ impl HeldChange {
 
 impl HeldChanges {
     pub(crate) fn new(held: Reservation) -> SharedChanges {
-        Arc::new(Mutex::new(Self { changes: Vec::new(), places: BTreeMap::new(), held, has_stored: false }))
+        let (changes, deletes, places) = <_>::default();
+        Arc::new(Mutex::new(Self { changes, deletes, places, held, has_stored: false }))
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.changes.len()
+        self.changes.len() + self.deletes.len()
     }
 
     /// Discards all but the first changes.
     pub(crate) fn truncate(&mut self, count: usize) {
-        if count < self.changes.len() {
+        if count < self.len() {
             self.changes.truncate(count);
+            self.deletes.truncate(count);
             self.places.values_mut().flatten().for_each(|places| places.retain(|place| *place < count));
             self.places.retain(|_, kinds| kinds.iter().any(|places| !places.is_empty()));
-            self.held.shrink_to(self.changes.iter().map(HeldChange::bytes).sum());
+            let sizes = self.changes.iter().map(HeldChange::bytes).chain(self.deletes.iter().map(HeldDelete::bytes));
+            self.held.shrink_to(sizes.sum());
         }
+    }
+
+    /// Returns an error as the client gets it. A plain failure promises that nothing has changed.
+    pub(crate) fn outcome_of(&self, error: SqlError) -> SqlError {
+        if !self.has_stored {
+            return error;
+        }
+        let text = format!("the outcome is unknown, because a part of the changes is or may be stored: {error}");
+        Failure::new(Code::Unknown, text).into()
+    }
+
+    /// Refuses a delete beside other changes, since a commit that broke off between them would lose rows.
+    pub(super) fn check_fits(&self, is_delete: bool) -> Result<(), SqlError> {
+        let fits = if is_delete { self.changes.is_empty() && !self.has_stored } else { self.deletes.is_empty() };
+        let text = "DELETE cannot share a message or a batch with other changes: send it alone";
+        if fits { Ok(()) } else { Err(SqlError::unsupported(text)) }
+    }
+
+    /// Fails if the budget has no room.
+    pub(super) fn push_delete(&mut self, delete: HeldDelete) -> Result<(), Failure> {
+        self.held.add(delete.bytes())?;
+        self.deletes.push(delete);
+        Ok(())
     }
 
     /// Fails if the budget has no room.
@@ -92,9 +112,32 @@ impl HeldChanges {
         Ok(())
     }
 
-    /// Returns all changes. They stay counted until they are truncated.
-    pub(super) fn all(&self) -> Vec<HeldChange> {
-        self.changes.clone()
+    /// Makes a plan leave out the rows of the deletes that wait. Fails if one plan cannot express the rest.
+    pub(super) fn hide_deleted(&self, database: &str, plan: &mut Plan) -> Result<(), SqlError> {
+        let mut hidden = Vec::new();
+        for delete in &self.deletes {
+            if !delete.may_touch(database, plan) {
+                continue;
+            }
+            let Selection { matchers, range, .. } = &delete.selection;
+            let before = TimeRange::new(plan.range.start(), range.start()).ok();
+            match (before, TimeRange::new(range.end(), plan.range.end()).ok()) {
+                (None, None) => hidden.push(Predicate::All(matchers.iter().cloned().map(Predicate::Tag).collect())),
+                (Some(rest), None) | (None, Some(rest)) if matchers.is_empty() && plan.borders.is_empty() => {
+                    plan.range = rest;
+                }
+                _ => {
+                    let text = "the statement reads rows of which a DELETE of its message has removed a part: send it \
+                                in a message of its own";
+                    return Err(SqlError::unsupported(text));
+                }
+            }
+        }
+        if !hidden.is_empty() {
+            let is_kept = Predicate::Not(Box::new(Predicate::Any(hidden)));
+            plan.predicate = Some(Predicate::All(plan.predicate.take().into_iter().chain([is_kept]).collect()));
+        }
+        Ok(())
     }
 
     /// Makes the stored tables of a retention policy, or the one with this name, what the transaction sees.
@@ -124,8 +167,29 @@ impl HeldChanges {
     }
 }
 
+impl HeldDelete {
+    fn bytes(&self) -> usize {
+        CHANGE_BYTES + self.database.len() + 4 * self.selection.encode().len()
+    }
+
+    /// False if it certainly covers none of the rows that a plan reads.
+    fn may_touch(&self, database: &str, plan: &Plan) -> bool {
+        let is_unread = |tag: &str, value: &String| {
+            plan.matchers.iter().any(|read| read.tag() == tag && !read.matches_value(value))
+        };
+        let is_apart = |own: &Matcher| {
+            own.op() != MatchOp::NotEq
+                && own.texts().is_some_and(|values| values.iter().all(|value| is_unread(own.tag(), value)))
+        };
+        self.selection.range.overlaps(plan.range)
+            && self.database == database
+            && self.selection.is_of(&plan.measurement)
+            && !self.selection.matchers.iter().any(is_apart)
+    }
+}
+
 /// Refuses changes that would lose a row, before any of them is made.
-pub(super) fn check(changes: &[HeldChange]) -> Result<(), SqlError> {
+pub(super) fn check_rows_differ(changes: &[HeldChange]) -> Result<(), SqlError> {
     let mut seen: BTreeMap<_, BTreeSet<u128>> = BTreeMap::new();
     for HeldChange { change: TableChange { database, table, action }, rows } in
         changes.iter().filter(|_| changes.len() > 1)
@@ -139,81 +203,4 @@ pub(super) fn check(changes: &[HeldChange]) -> Result<(), SqlError> {
         }
     }
     Ok(())
-}
-
-impl Query for CommitQuery {
-    type Part = SqlPart;
-
-    async fn attempt(&self, driver: &mut QueryDriver<'_, SqlPart>) -> Result<(), Failure> {
-        let catalogue = MapCatalogue::new(driver.service, &driver.context.caller, driver.map.map());
-        make(driver, &catalogue, &self.0).await
-    }
-}
-
-/// Makes changes in their order. Inserts that follow each other become one write.
-pub(super) async fn make(
-    driver: &mut QueryDriver<'_, SqlPart>,
-    catalogue: &MapCatalogue,
-    changes: &[HeldChange],
-) -> Result<(), Failure> {
-    driver.check_map().await?;
-    let (mut rest, mut has_made) = (changes.iter().peekable(), false);
-    while let Some(first) = rest.next() {
-        let TableChange { database, table, action } = first.change.clone();
-        let made = match action {
-            TableAction::Create { declaration, fields } => {
-                let (map, context) = (catalogue.map(), driver.context());
-                let id = database_in(&map, &database)?.id;
-                if map.cluster_version() < ClusterVersion::V0_5 {
-                    return Err(needs_upgrade("CREATE TABLE"));
-                }
-                let declared = driver.service.cluster.declare_table(&context, id, (table, declaration), fields).await;
-                driver.may_have_changed |= declared.is_ok();
-                catalogue.renew(driver.service.cluster.map());
-                declared.map(|()| RunInput::Nothing)
-            }
-            TableAction::Drop => {
-                change(driver, catalogue, Change::DropMeasurement { databases: vec![database], measurement: table })
-                    .await
-            }
-            TableAction::Insert { .. } => {
-                let (mut rows, mut bytes) = (output_rows(first), first.rows.len());
-                let joins = |next: &&HeldChange| {
-                    next.change.database == database && matches!(next.change.action, TableAction::Insert { .. })
-                };
-                while let Some(next) = rest.next_if(|next| bytes < WRITE_BYTES && joins(next)) {
-                    bytes += next.rows.len();
-                    rows.append(&mut output_rows(next));
-                }
-                change(driver, catalogue, Change::Write { database, rows }).await
-            }
-        };
-        match made {
-            Ok(RunInput::Refused(rows, reason)) => {
-                return Err(Failure::new(
-                    Code::PartlyRefused,
-                    format!(
-                        "{rows} {} rejected: {reason}; {NOT_ATOMIC}",
-                        if rows == 1 { "row was" } else { "rows were" }
-                    ),
-                ));
-            }
-            Err(failure) if has_made || failure.code == Code::Unknown => {
-                return Err(Failure::new(failure.code, format!("{failure}; {NOT_ATOMIC}")));
-            }
-            made => drop(made?),
-        }
-        has_made = true;
-    }
-    Ok(())
-}
-
-fn output_rows(held: &HeldChange) -> Vec<OutputRow> {
-    let measurement: Arc<str> = held.change.table.as_str().into();
-    let rows = decode_rows_of_insert(&held.rows).into_iter().map(|InsertedRow { time, tags, fields }| {
-        let tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-        let fields = fields.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-        OutputRow { measurement: Arc::clone(&measurement), tags, time, fields }
-    });
-    rows.collect()
 }

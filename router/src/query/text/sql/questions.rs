@@ -7,14 +7,13 @@ use meridian_language::{
     Catalogue, Change, Leaf, NamesLeaf, NamesOf, fields_with_metric, has_metrics, may_be_metric, metric_plan,
 };
 use meridian_query::{PatternCache, Plan, Selection};
-use meridian_sql_wire::{
-    FromWorker, SchemaEntry, SqlSession, TableAction, TableChange, TableEntry, ToWorker, encode_rows,
-};
+use meridian_sql_wire::{FromWorker, SchemaEntry, TableAction, TableChange, TableEntry, ToWorker, encode_rows};
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{Access, Code, Failure, TimeRange};
 
-use super::SqlPart;
-use super::held::{self, HeldChange, SharedChanges};
+use super::commit::commit;
+use super::held::{HeldChange, HeldDelete, check_rows_differ};
+use super::{SqlPart, SqlQuery};
 use crate::query::text::catalogue::MapCatalogue;
 use crate::query::text::open_scans::OpenScans;
 use crate::query::text::{INLINE_ROWS_MAX, RunInput, change};
@@ -23,23 +22,18 @@ use crate::query::{QueryDriver, compute};
 type Driver<'a> = QueryDriver<'a, SqlPart>;
 
 /// The state of one request of a worker.
-pub(super) struct WorkerQuestions {
+pub(super) struct WorkerQuestions<'q> {
     catalogue: MapCatalogue,
-    /// The database of the session.
-    database: String,
-    changes: Option<SharedChanges>,
-    /// True after `BEGIN`, when no change may take effect early.
-    is_in_transaction: bool,
+    query: &'q SqlQuery,
     scans: OpenScans,
     /// The open scans, by the worker's numbers.
     leaves: BTreeMap<u32, Arc<Leaf>>,
 }
 
-impl WorkerQuestions {
-    pub(super) fn new(driver: &Driver<'_>, session: &SqlSession, changes: Option<SharedChanges>) -> Self {
+impl<'q> WorkerQuestions<'q> {
+    pub(super) fn new(driver: &Driver<'_>, query: &'q SqlQuery) -> Self {
         let catalogue = MapCatalogue::new(driver.service, &driver.context.caller, driver.map.map());
-        let (database, is_in_transaction) = (session.database.clone(), session.is_in_transaction);
-        Self { catalogue, database, changes, is_in_transaction, scans: OpenScans::new(false), leaves: BTreeMap::new() }
+        Self { catalogue, query, scans: OpenScans::new(false), leaves: BTreeMap::new() }
     }
 
     pub(super) fn close(&mut self, scan: u32) {
@@ -63,25 +57,26 @@ impl WorkerQuestions {
             FromWorker::Schemas => ToWorker::Schemas(self.schemas(driver)?),
             FromWorker::Tables { database, name, has_tags } => {
                 let mut tables = self.tables(driver, &database, name.clone(), has_tags).await?;
-                self.changes
-                    .iter()
-                    .for_each(|changes| changes.lock().apply_to(&mut tables, &database, name.as_deref()));
+                self.query.changes.lock().apply_to(&mut tables, &database, name.as_deref());
                 ToWorker::Tables(tables)
             }
             FromWorker::Queries => {
                 let queries = self.catalogue.running_queries().into_iter();
                 ToWorker::Queries(queries.map(|one| (one.id, one.text, one.database, one.duration.nanos())).collect())
             }
-            FromWorker::Kill(id) => self.change(driver, Change::KillQuery(id)).await?,
+            FromWorker::Kill(id) => {
+                check_is_current(driver).await?;
+                change(driver, &self.catalogue, Change::KillQuery(id)).await.map(|_| ToWorker::Changed)?
+            }
             FromWorker::Delete(database, selections) => {
-                let decoded = selections.iter().map(|bytes| Ok((database.clone(), Selection::decode(bytes)?)));
-                let decoded = decoded.collect::<Result<_, meridian_query::DecodeError>>();
-                self.change(driver, Change::Delete(decoded.map_err(|_| out_of_turn())?)).await?
+                for selection in selections {
+                    self.hold_delete(driver, &database, &selection).await?;
+                }
+                ToWorker::Changed
             }
             FromWorker::Change(change) => self.hold(driver, change).await.map(|()| ToWorker::Changed)?,
             FromWorker::HeldRows { database, table } => {
-                let rows = self.changes.as_ref().map(|changes| changes.lock().rows_of(database, table));
-                return Ok((ToWorker::HeldRows, rows.unwrap_or_default()));
+                return Ok((ToWorker::HeldRows, self.query.changes.lock().rows_of(database, table)));
             }
             FromWorker::Close(_) | FromWorker::Description(_) | FromWorker::Part | FromWorker::End(_) => {
                 return Err(out_of_turn());
@@ -106,7 +101,12 @@ impl WorkerQuestions {
                     compute(env, false, move || Plan::decode(&plan)).await
                 }
             };
-            let plan = plan.map_err(|error| Failure::new(error.code(), error.to_string()))?;
+            let mut plan = plan.map_err(|error| Failure::new(error.code(), error.to_string()))?;
+            self.query
+                .changes
+                .lock()
+                .hide_deleted(&database, &mut plan)
+                .map_err(|error| self.query.fail_with(error))?;
             self.leaves.insert(scan, Arc::new(Leaf { database, plan }));
         }
         let leaf = Arc::clone(self.leaves.get(&scan).ok_or_else(out_of_turn)?);
@@ -122,9 +122,9 @@ impl WorkerQuestions {
 
     /// Returns the policies of the session's database. The one that its name means counts as the default.
     fn schemas(&self, driver: &mut Driver<'_>) -> Result<Vec<SchemaEntry>, Failure> {
-        let map = self.catalogue.map();
-        let meant = driver.database(&map, &self.database, &[Access::Read])?;
-        let owner = map.policies().owner_of(&self.database);
+        let (map, database) = (self.catalogue.map(), &self.query.request.session.database);
+        let meant = driver.database(&map, database, &[Access::Read])?;
+        let owner = map.policies().owner_of(database);
         let policies = map.policies().0.get(owner);
         let entries = policies.iter().flat_map(|policies| &policies.all).map(|policy| SchemaEntry {
             policy: policy.name.clone(),
@@ -195,9 +195,15 @@ impl WorkerQuestions {
         Ok(entries.collect())
     }
 
-    async fn change(&self, driver: &mut Driver<'_>, asked: Change) -> Result<ToWorker, Failure> {
+    async fn hold_delete(&self, driver: &mut Driver<'_>, database: &str, selection: &[u8]) -> Result<(), Failure> {
         check_is_current(driver).await?;
-        change(driver, &self.catalogue, asked).await.map(|_| ToWorker::Changed)
+        driver.service.auth.authorize(&driver.context.caller, &[Access::Delete], &self.catalogue.map(), database)?;
+        let selection = Selection::decode(selection).map_err(|_| out_of_turn())?;
+        let mut changes = self.query.changes.lock();
+        changes.check_fits(true).map_err(|error| self.query.fail_with(error))?;
+        changes.push_delete(HeldDelete { database: database.to_owned(), selection })?;
+        driver.has_sent = true;
+        Ok(())
     }
 
     /// Leaves a change to the transaction. Without `BEGIN`, changes that outgrow the budget are made at once.
@@ -205,26 +211,20 @@ impl WorkerQuestions {
         check_is_current(driver).await?;
         let role = if asked.action == TableAction::Drop { Access::Delete } else { Access::Write };
         driver.service.auth.authorize(&driver.context.caller, &[role], &self.catalogue.map(), &asked.database)?;
-        let asked = HeldChange::new(asked);
-        let Some(changes) = &self.changes else { return held::make(driver, &self.catalogue, &[asked]).await };
-        let pushed = changes.lock().push(&asked);
-        match pushed {
-            // Another attempt would hold the rows twice.
-            Ok(()) => driver.has_sent = true,
-            Err(failure) if self.is_in_transaction => {
-                let text = format!("the rows of this transaction wait in memory, so commit more often: {failure}");
-                return Err(Failure::new(Code::OverLimit, text));
-            }
-            Err(_) => {
-                let all = [changes.lock().all(), vec![asked]].concat();
-                held::check(&all).map_err(|error| error.to_failure())?;
-                held::make(driver, &self.catalogue, &all).await?;
-                let mut changes = changes.lock();
-                changes.truncate(0);
-                changes.has_stored = true;
-            }
+        let (asked, changes) = (HeldChange::new(asked), &self.query.changes);
+        changes.lock().check_fits(false).map_err(|error| self.query.fail_with(error))?;
+        // Another attempt would hold the rows twice.
+        driver.has_sent = true;
+        let Err(failure) = changes.lock().push(&asked) else { return Ok(()) };
+        let all = Vec::from_iter(changes.lock().changes.iter().cloned().chain([asked.clone()]));
+        // A table that was dropped early would stay so if a later row failed.
+        if self.query.request.session.is_in_transaction || all.iter().any(|one| one.change.action == TableAction::Drop)
+        {
+            let text = format!("the rows of this transaction wait in memory, so commit more often: {failure}");
+            return Err(Failure::new(Code::OverLimit, text));
         }
-        Ok(())
+        check_rows_differ(&all).map_err(|error| self.query.fail_with(error))?;
+        Box::pin(commit(driver, changes, Some(asked))).await
     }
 }
 
