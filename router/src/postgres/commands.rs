@@ -54,8 +54,6 @@ pub(super) enum Command {
 pub(super) enum StatementKind {
     /// It has rows to describe, and so may run before it is executed.
     Query,
-    /// It takes effect at once.
-    Delete,
     CopyIn,
     Other,
 }
@@ -101,9 +99,8 @@ impl Command {
             "fetch" | "move" => words.fetch(first == "fetch")?,
             _ => {
                 let kind = match &*first {
-                    "delete" => StatementKind::Delete,
                     "copy" if copies_in(text) => StatementKind::CopyIn,
-                    "insert" | "copy" | "kill" | "create" | "drop" => StatementKind::Other,
+                    "insert" | "delete" | "copy" | "kill" | "create" | "drop" => StatementKind::Other,
                     _ => StatementKind::Query,
                 };
                 return Ok(Self::Sql { text: text.to_owned(), kind });
