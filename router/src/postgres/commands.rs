@@ -282,8 +282,11 @@ impl Words<'_> {
         self.skip(&["asensitive", "insensitive", "no", "scroll", "cursor"]);
         let is_held = self.take("with");
         self.skip(&["without", "hold"]);
+        if tokens(text).any(|(_, one)| matches!(one, SqlToken::Word(word) if word.eq_ignore_ascii_case("set_config"))) {
+            return Err(SqlError::unsupported("set_config is not supported in a cursor: use SET"));
+        }
         match (self.take("for"), self.0.front()) {
-            (true, Some((start, _))) => {
+            (true, Some((start, first))) if begins_query(first) => {
                 Ok(Command::Declare { cursor, query: text[*start..].to_owned(), is_binary, is_held })
             }
             _ => Err(syntax("CURSOR FOR and a query")),
@@ -303,6 +306,14 @@ impl Words<'_> {
             1 => Ok(Command::Fetch { cursor: self.name()?, count: count.unwrap_or(1), returns_rows }),
             _ => Err(SqlError::unsupported("a cursor moves only forward: use FETCH n FROM name, or FETCH ALL")),
         }
+    }
+}
+
+/// A worker refuses a change inside a statement that begins so.
+fn begins_query(token: &SqlToken<'_>) -> bool {
+    match token {
+        SqlToken::Word(word) => ["select", "table", "values", "with"].iter().any(|own| word.eq_ignore_ascii_case(own)),
+        other => *other == SqlToken::Sign('('),
     }
 }
 
