@@ -270,6 +270,8 @@ pub struct TableEntry {
     pub fields: Vec<(String, FieldType)>,
     /// True if there is a metric of this name.
     pub is_metric: bool,
+    /// True if some metric of its retention policy has native histograms.
+    pub may_have_histograms: bool,
     /// The columns that `CREATE TABLE` has given it, in SQL.
     pub declaration: Option<String>,
     /// True if the open transaction has created it, so that no stored row belongs to it.

@@ -33,6 +33,7 @@ mod value_type; // the types, and which becomes which
 // Tables.
 mod catalog; // schemas and tables by name
 mod declaration; // the columns that CREATE TABLE has given a table
+mod histograms; // the refusal of native histograms
 mod scan; // rows of the shards as Arrow
 mod series; // generate_series in FROM
 mod system_tables; // pg_catalog and information_schema

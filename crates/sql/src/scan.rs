@@ -19,6 +19,7 @@ use meridian_sql_wire::{ColumnBytes, FromWorker, RowsHead, ToWorker, split_rows}
 use meridian_types::Failure;
 
 use crate::error::external;
+use crate::histograms;
 use crate::link::unexpected;
 use crate::table::StoredTable;
 
@@ -104,6 +105,10 @@ impl PartitionStream for ShardScan {
 impl ScanBatches {
     fn fetch(&mut self) -> Result<RecordBatch> {
         let (table, plan) = (&self.scan.table, self.scan.plan.as_ref().ok_or_else(unexpected)?);
+        if self.number.is_none() {
+            self.is_done = true;
+            histograms::check_has_none(table, plan)?;
+        }
         let (begins_in, body) = self.number.is_none().then(|| (table.database.clone(), plan.encode())).unzip();
         let number = *self.number.get_or_insert_with(|| {
             let mut scans = table.link.scans.lock();

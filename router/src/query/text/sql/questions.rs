@@ -8,7 +8,7 @@ use meridian_language::{
 };
 use meridian_query::{PatternCache, Plan, Selection};
 use meridian_sql_wire::{FromWorker, SchemaEntry, TableAction, TableChange, TableEntry, ToWorker, encode_rows};
-use meridian_types::metrics::NAME_TAG;
+use meridian_types::metrics::{HISTOGRAM_FIELD, MEASUREMENT, NAME_TAG};
 use meridian_types::{Access, Code, Failure, TimeRange};
 
 use super::commit::commit;
@@ -184,7 +184,10 @@ impl<'q> WorkerQuestions<'q> {
             let fields = fields_with_metric(stored.remove(name));
             stored.insert(name.clone(), fields);
         }
+        let may_have_histograms =
+            catalogue.fields(stored_as, MEASUREMENT).is_some_and(|fields| fields.contains_key(HISTOGRAM_FIELD));
         let entries = stored.into_iter().map(|(name, fields)| TableEntry {
+            may_have_histograms,
             tags: tags.remove(&name).into_iter().flatten().collect(),
             fields: fields.iter().map(|(field, kind)| (field.clone(), *kind)).collect(),
             is_metric: metrics.contains(&name),
