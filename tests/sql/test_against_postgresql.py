@@ -19,8 +19,8 @@ from sql.random_sessions import RawSession
 pytestmark = pytest.mark.tools("postgresql")
 
 FLOATS, NUMERIC = {700, 701}, 1700
-# Their numeric results may have other zeros at the end, or only 15 digits.
-INEXACT = re.compile(r"stddev|var_|variance|sqrt|greatest|least|min\(|max\(|UNION", re.IGNORECASE)
+# Their numeric results may have other zeros at the end.
+INEXACT = re.compile(r"greatest|least|min\(|max\(|UNION", re.IGNORECASE)
 INTERNALS = re.compile(r"DataFusion|[Aa]rrow|Utf8|U?Int(8|16|32|64)\b|Float(32|64)|LargeBinary|Timestamp\(|\w \{ \w+:")
 
 
@@ -29,6 +29,10 @@ def answer(connection, text):
     result = connection.pgconn.exec_(text.encode())
     if result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
         return result.error_message.decode()
+    return table_of(result)
+
+
+def table_of(result):
     columns = range(result.nfields)
     rows = [[result.get_value(row, column) for column in columns] for row in range(result.ntuples)]
     return [(result.fname(column), result.ftype(column)) for column in columns], rows
@@ -118,7 +122,7 @@ def test_a_cast_names_its_column_after_the_type(db, theirs):
 
 
 TEXT_TYPES = ["varchar", "character varying", "char varying", "character", "char", "bpchar", "pg_catalog.varchar"]
-# No text is shorter than its type, since Meridian does not pad it.
+# No text is shorter than its type, since Meridian refuses to pad it.
 LIMITED_TYPES = [
     *((name + size, "abcäöü") for name in TEXT_TYPES for size in ["", "(4)"]),
     ('"char"', "abc"),
@@ -147,6 +151,122 @@ def test_a_cast_refuses_a_number_beyond_its_precision(db, theirs, cast):
     for connection in (db.connection, theirs):
         with pytest.raises(psycopg.errors.NumericValueOutOfRange):
             connection.execute(f"SELECT {cast}")
+
+
+def outcome(connection, text):
+    """Returns the answer, or the SQLSTATE. Leaves no transaction open."""
+    result = connection.pgconn.exec_(text.encode())
+    connection.execute("ROLLBACK")
+    sqlstate = result.error_field(psycopg.pq.DiagnosticField.SQLSTATE)
+    return sqlstate.decode() if sqlstate else table_of(result)
+
+
+JOINED_TABLES = """
+    CREATE TABLE a (time timestamptz, k int8, x float8);
+    CREATE TABLE b (time timestamptz, y float8, k int8);
+    INSERT INTO a VALUES ('2026-01-01 00:00:00.6', 1, 0.5), ('2026-01-02', 2, 1.5), ('2026-01-03', 4, 4);
+    INSERT INTO b VALUES ('2026-01-02', 10, 2), ('2026-01-04', 20, NULL), ('2026-01-05', 30, 1)
+"""
+
+
+def test_edge_cases(db, theirs):
+    for connection in (db.connection, theirs):
+        connection.execute(JOINED_TABLES)
+    rows, wrong = db.rows("SELECT * FROM a ORDER BY time"), []
+    for line in Path(__file__).with_name("edge_cases.sql").read_text().splitlines():
+        text, _, refusal = line.partition("-- ")
+        if text and (found := outcome(db.connection, text)) != (expected := refusal or outcome(theirs, text)):
+            wrong.append(f"{text}\n  {found}\n  {expected}")
+    assert not wrong, shortest(wrong)
+    assert db.rows("SELECT * FROM a ORDER BY time") == rows
+
+
+def test_describing_a_change_does_not_make_it(db):
+    message = random_sessions.message
+    describe = message("D", b"S", "") + message("B", "", "", bytes(6)) + message("D", b"P", "") + message("S")
+    changes = ["DELETE FROM sensors", "DROP TABLE sensors", "INSERT INTO sensors (count) VALUES (1)"]
+    with closing(RawSession(db.url)) as session:
+        for text in [start + change for change in changes for start in ["", "\ufeff", "/* /* */ */ ", ";"]]:
+            assert "E" not in dict(session.exchange(message("P", "", text, bytes(2)) + describe)), text
+    assert db.value("SELECT count(*) FROM sensors") == 4
+
+
+def random_pattern(rng, depth):
+    def atom():
+        group = rng.choice(["(", "(", "(?:"]) + random_pattern(rng, depth - 1) + ")" if depth and rng.random() < 0.5 else ""
+        quantifier = rng.choice(["", "", "", "?", "*", "+", "{2}", "{1,2}"])
+        return (group or rng.choice(["a", "b", "ä", ".", "[ab]"])) + quantifier + "?" * (quantifier != "" and rng.random() < 0.2)
+
+    branches = ("".join(atom() for _ in range(rng.randint(1, 3))) for _ in range(rng.choice([1, 1, 2])))
+    return "|".join(branch + rng.choice(["", "", "", "", "$"]) for branch in branches)
+
+
+@pytest.mark.parametrize("count", [60, pytest.param(3_000, marks=pytest.mark.slow)])
+def test_generated_patterns_match_the_same_parts(db, theirs, count):
+    rng = random.Random(SEED)
+
+    def query():
+        texts = ", ".join(f"('{''.join(rng.choices('aabbä', k=length))}')" for length in range(8))
+        pattern = random_pattern(rng, 2)
+        calls = f"regexp_match(t, '{pattern}'), regexp_replace(t, '{pattern}', '<\\&>', 'g')"
+        return f"SELECT t, {calls} FROM (VALUES {texts}) texts (t)"
+
+    wrong, refused, equal = compare(db.connection, theirs, (query() for _ in range(count)))
+    assert not wrong + refused and equal > 0.9 * count, shortest(wrong + refused)
+
+
+@pytest.mark.parametrize("count", [100, pytest.param(3_000, marks=pytest.mark.slow)])
+def test_generated_powers_and_logarithms_have_the_same_digits(db, theirs, count):
+    rng = random.Random(SEED)
+
+    def number(digits):
+        whole = rng.choice([0, 1, rng.randrange(10**digits), rng.randrange(10)])
+        return f"{whole}.{rng.randrange(10 ** rng.randint(0, 4)):0{rng.choice([1, 1, 4, 20])}}"
+
+    def query():
+        small = rng.choice(["", "-"]) + number(2)
+        calls = ["sqrt({0})", "ln({0})", "log({0})", "log({1}, {0})", "exp({2})", "power({1}, {2})", "power(-{1}, {3})"]
+        return "SELECT " + rng.choice(calls).format(number(30), number(3), small, rng.randint(-90, 90))
+
+    wrong, refused, equal = compare(db.connection, theirs, (query() for _ in range(count)))
+    assert not wrong + refused and equal > 0.7 * count, shortest(wrong + refused)
+
+
+NARROW_COLUMNS = {
+    "int2": ["32767", "32768", "-32769"],
+    "integer": ["-2147483648", "2147483648"],
+    "real": ["0.1", "16777217", "0.123456789", "1e39", "1e-50", "Infinity"],
+    "float(24)": ["0.123456789"],
+    "float8": ["1e999", "-Infinity"],
+    "varchar(3)": ["äöü", "ab    ", "abcd"],
+    "character varying(1)": ["a", "ab"],
+    "json": ['{"b":1,  "a":2}', "{"],
+    "jsonb": ['{"b":1,  "a":2}', "{"],
+}
+
+
+def test_a_declared_type_limits_what_is_stored(db, theirs):
+    def fill(connection, table, own, values):
+        connection.execute(f"CREATE TABLE {table} (time timestamptz(0) PRIMARY KEY, v {own})")
+        errors = []
+        for day, value in enumerate(values, 1):
+            row = f"'2026-01-{day} 00:00:00.6'::timestamptz, '{value}'"
+            selected = f"SELECT '2026-02-{day} 00:00:00.4', '{value}'"
+            errors += [outcome(connection, f"INSERT INTO {table} {rows}") for rows in [f"VALUES ({row})", selected]]
+            try:
+                with connection.cursor().copy(f"COPY {table} FROM STDIN") as copy:
+                    copy.write_row([f"2026-03-{day} 00:00:00.5", value])
+            except psycopg.Error as error:
+                errors.append(error.sqlstate)
+        shown = "v::real" if own in ("real", "float(24)") else "v::text"
+        return errors, answer(connection, f"SELECT time, {shown} FROM {table} ORDER BY time")
+
+    for number, (own, values) in enumerate(NARROW_COLUMNS.items()):
+        assert fill(db.connection, f"t{number}", own, values) == fill(theirs, f"t{number}", own, values), own
+    db.connection.execute("INSERT INTO t2 (v) VALUES (0.123456789)")
+    assert db.rows("SELECT epoch_ns(time) % 1000000000, v FROM t2 ORDER BY time DESC LIMIT 1") == [(0, 0.12345679)]
+    for own in ["char(3)", "numeric(5, 2)", "numeric", "uuid", "pg_catalog.varchar(3)"]:
+        assert db.error(f"CREATE TABLE refused (time timestamptz PRIMARY KEY, v {own})").startswith("0A000"), own
 
 
 def name_two_mistakes(found, expected):

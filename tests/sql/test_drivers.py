@@ -99,6 +99,9 @@ def test_adbc_for_flight(db):
         assert cursor.fetchall() == [(1767225600000000001, 2**64 - 1)]
         cursor.executemany("INSERT INTO sensors (city, count) VALUES ($1, $2)", [("rio", 1)])
         assert db.value("SELECT count FROM sensors WHERE city = 'rio'") == 1
+        cursor.adbc_prepare("DELETE FROM sensors")
+        cursor.adbc_execute_schema("DROP TABLE sensors")
+        assert db.value("SELECT count(*) FROM sensors") == 5
         # The change is made although nothing is fetched.
         cursor.execute("DELETE FROM sensors WHERE city = $1", ["rio"])
         assert db.value("SELECT count(*) FROM sensors") == 4

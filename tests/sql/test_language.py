@@ -47,6 +47,7 @@ def test_a_metric_is_a_table_and_nan_is_skipped_by_aggregates(db):
     PrometheusApi(db.http).database(db.name).write([series("up", samples, job="node")]).raise_for_status()
     assert names(db, "SELECT * FROM up") == ["time", "job", "value"]
     assert ("up",) in db.rows("SELECT tablename FROM pg_tables")
+    assert db.rows("SELECT avg(value::numeric), variance(value::numeric) FROM up") == [(2, 2)]
     for pushdown in ["on", "off"]:
         db.connection.execute(f"SET pushdown = {pushdown}")
         assert db.rows("SELECT count(*), sum(value), max(value), last(value, time) FROM up") == [(3, 4, 3, 3)]
@@ -121,6 +122,26 @@ def test_gaps_are_filled_between_both_bounds(db):
     )
     assert db.rows(f"SELECT count(*), sum(n), count(*) FILTER (WHERE n = 0) FROM ({by_city}) g") == [(15, 5, 10)]
     assert "needs both bounds" in db.error("SELECT time_bucket_gapfill('1h', time), count(*) FROM sensors GROUP BY 1")
+
+
+def test_only_the_gaps_of_influxdb_3_include_windows_with_null(db):
+    hours = [(1, "hum=1"), (2, "temp=20"), (4, "hum=1"), (6, "temp=40"), (8, "temp=60")]
+    db.write(*(f"room {fields} {1767225600 + hour * 3600}" for hour, fields in hours), precision="s")
+
+    def filled(column, function="time_bucket_gapfill"):
+        rows = "FROM room WHERE time >= '2026-01-01' AND time < '2026-01-01 09:00' GROUP BY 1 ORDER BY 1"
+        return [value for _, value in db.rows(f"SELECT {function}(interval '1 hour', time), {column} {rows}")]
+
+    kept, carried = [None, None, 20, 20, None, None, 40, 40, 60], [None, None, 20, 20, 20, 20, 40, 40, 60]
+    assert filled("locf(avg(temp))") == filled("locf(avg(temp), treat_null_as_missing => false)") == kept
+    assert filled("locf(avg(temp), treat_null_as_missing := true)") == filled("locf(avg(temp), NULL, true)") == carried
+    assert filled("locf(avg(temp))", "date_bin_gapfill") == carried
+    assert filled("locf(avg(temp), prev => (SELECT 7))") == [7, *kept[1:]]
+    assert filled("locf(avg(temp), 7, true)") == filled("locf(avg(temp), 7)", "date_bin_gapfill") == [7, 7, *carried[2:]]
+    assert filled("interpolate(avg(temp))") == [None, None, 20, None, None, None, 40, 50, 60]
+    line = [None, None, 20, 25, 30, 35, 40, 50, 60]
+    assert filled("interpolate(avg(temp), treat_null_as_missing => true)") == line
+    assert filled("interpolate(avg(temp))", "date_bin_gapfill") == line
 
 
 def test_gaps_are_filled_from_a_start_to_a_finish(db):
@@ -232,6 +253,43 @@ def test_integers_never_wrap(db):
         db.connection.execute(f"SET pushdown = {pushdown}")
         for column in ["sum(v)", "v + 1", "v * 2", "sum(v) OVER ()"]:
             assert db.error(f"SELECT {column} FROM big").startswith("22003"), column
+
+
+def test_only_a_query_of_influxdb_3_gets_an_infinity_or_counts_from_the_end(db):
+    text = "SELECT 1 / 0.0 AS a, (ARRAY[1, 2, 3])[-1] AS b, 3 = ANY(array_append(ARRAY[1], NULL)) IS NULL AS c"
+    assert db.ask(text, format="csv") == (200, "a,b,c\n+Inf,3,true\n")
+    values = ["1 / 0.0", "1e308 * 10", "1e999 + 1", "exp(1000)", "ln(0)", "1e300::real", "0.0 / 0.0"]
+    selected = ["max(temperature) / 0", "sum(1e308 + temperature)"]
+    for rows in [f"VALUES ({value})" for value in values] + [f"SELECT {value} FROM sensors" for value in selected]:
+        insert = f"INSERT INTO sensors (temperature) {rows}"
+        assert db.error(insert)[:2] == "22" and db.ask(insert)[0] == 400, rows
+    assert db.value("SELECT count(*) FROM sensors") == 4
+
+
+def test_a_row_is_found_by_the_time_that_is_shown(db):
+    db.connection.execute("INSERT INTO sensors (time, city, count) VALUES (now(), 'a', 1), ('now', 'b', 1)")
+    db.connection.execute("INSERT INTO sensors (time, city, count) VALUES (clock_timestamp(), 'c', 1), (DEFAULT, 'd', 1)")
+    with db.connection.cursor().copy("COPY sensors (city, count) FROM STDIN") as copy:
+        copy.write_row(["e", 1])
+    rows = db.rows("SELECT time, city FROM sensors WHERE count = 1")
+    assert [db.value("SELECT count(*) FROM sensors WHERE time = %s AND city = %s", *row) for row in rows] == [1] * 5
+
+
+def test_explain_runs_its_query_only_with_analyze(db):
+    for options, runs in [("(ANALYZE false)", False), ("(ANALYZE off, COSTS)", False), ("(VERBOSE, ANALYZE)", True)]:
+        assert ("Returned 4 rows" in str(db.rows(f"EXPLAIN {options} SELECT * FROM sensors"))) == runs
+
+
+def test_a_metric_is_refused_where_it_has_native_histograms(db):
+    PrometheusApi(db.http).database(db.name).write([series("up", [(1_000, 1.0)])]).raise_for_status()
+    db.write(
+        "__metrics__,__name__=wait,job=old value=3 1000000000",
+        '__metrics__,__name__=wait,job=new histogram="0 0 0 2 3 0 0 0 1 1 1 2" 5000000000',
+    )
+    for text in ["SELECT count(*) FROM wait", "SELECT * FROM wait", "SELECT job, sum(value) FROM wait GROUP BY 1"]:
+        assert db.error(text).startswith("0A000") and "PromQL" in db.error(text) and "PromQL" in db.ask(text)[1]
+    for rows in ["up", "wait WHERE job = 'old'", "wait WHERE time < to_timestamp(5)"]:
+        assert db.value(f"SELECT count(*) FROM {rows}") == 1
 
 
 def test_insert_and_delete(db):

@@ -25,6 +25,7 @@ tstz: time; time; timestamptz '<stamp>'; timestamptz '<stamp><offset>'; '<stamp>
   ; CASE WHEN <bool> THEN <tstz> ELSE <date> END; to_timestamp(<epoch>); to_timestamp(extract(epoch from <tstz>))
   ; date_bin('<step>', <tstz>, timestamptz '<stamp>'); make_timestamptz(2025, <month>, <day>, 2, 30, 1.5)
   ; to_timestamp(to_char(<ts>, 'YYYY-MM-DD HH24:MI'), 'YYYY-MM-DD HH24:MI'); (<tstz>)::text::timestamptz
+  ; (<tstz>)::pg_catalog.timestamptz(0)
   ; to_timestamp('2025-<month>-<day> 11', 'YYYY-MM-DD HH'); ('<stamp>' AT TIME ZONE '<zone>')::timestamptz
 ts: timestamp '<stamp>'; timestamp '<stamp><offset>'; time::timestamp
   | (<ts> + <span>); (<ts> - <span>); (<date> + <span>); (<tstz> AT TIME ZONE '<anyzone>'); (<tstz>)::timestamp
@@ -49,9 +50,12 @@ exact: 2.5; -0.5; -(0.5); 0.000000000001; 12.340; 1e3; n::numeric; '7'::numeric
   ; extract(<field> from <tstz>); extract(<field> from <ts>); extract(<spanfield> from <span>); extract(doy from <date>)
   ; round(<exact>); round(<exact>, 2); trunc(<exact>, 1); floor(<exact>); ceil(<exact>); abs(<exact>); sign(<exact>)
   ; (<float>)::numeric(20, 3); (<exact>)::numeric(30, 1); coalesce(<exact>, <int>); least(<exact>, <int>); (- <exact>)
+  ; (+ <exact>); sqrt(abs(<exact>)); ln(abs(<exact>) + 1); exp((<exact>) % 9); power(<exact>, 3)
+  ; (<exact>)::pg_catalog.numeric(30, 2)
 float: x; x; 2.5::float8; n::float8
   | (<float> + <exact>); (<float> * <int>); (<float> / 4); (-x ^ 2); round(<float>); floor(<float>); abs(<float>)
   ; date_part('<field>', <tstz>); date_part('<spanfield>', <span>); (<exact>)::float8; coalesce(<float>, <exact>)
+  ; (<float> / nullif(<int>, 0)); (+ <float>)
 text: dev; 'a'::text
   | (<tstz>)::text; (<ts>)::text; (<date>)::text; (<span>)::text; (<exact>)::text; (<int>)::text; (<bool>)::text
   ; to_char(<tstz>, '<pattern> <pattern>'); to_char(<ts>, '<pattern>'); to_char(<date>, '<pattern>')
@@ -61,14 +65,20 @@ text: dev; 'a'::text
   ; array_to_string(regexp_match(<text>, '(x)?([0-9a])'), ',', '-')
   ; array_length(array_remove(ARRAY[n, n], <int>), 1)::text
   ; array_remove(ARRAY[n, 1], NULL)::text; array_remove(ARRAY[n, 1], n)::text; array_replace(ARRAY[n, 1, n], n, 7)::text
+  ; substring(<text> from '[0-9]|[0-9]+[.:]'); regexp_replace(<text>, '0*|0*1', '_', 'g'); (<array>)[<place>]::text
+  ; (<array>)[<place>:<place>]::text
 flags: g; i; gn
+array: ARRAY[n, 1]; ARRAY[2, n, NULL]; array_remove(ARRAY[n], 1)
+place: -1; 0; 1; 2; n
 bool: ok; true; (dev || chr(10) || 'z' ~ 'a.z')
   | (<tstz> <compare> <tstz>); (<tstz> <compare> <date>); (<ts> <compare> <tstz>); (<tstz> <compare> '<stamp>')
   ; (<span> <compare> <span>); (<exact> <compare> <int>); (<float> <compare> <exact>); (<any> IS NULL); (NOT <bool>)
   ; (<tstz> BETWEEN <date> AND <ts>); (<exact> IN (1, 2.50, <int>)); (<bool> AND <bool>); (<bool> OR <bool>)
+  ; (<int> <compare> <each>(<array>)); (<array> <compare> <array>); (<array> @> <array>); (<array> && <array>)
 any: <tstz>; <ts>; <date>; <span>; <int>; <exact>; <float>; <text>; <bool>; <tstz>; <exact>
 total: count(*); count(DISTINCT <any>); sum(<int>); sum(n) / count(*); avg(<int>); sum(<exact>); avg(<exact>); avg(x)
   ; min(<tstz>); max(<ts>); max(<exact>); min(<date>); max(<span>); sum(<span>); avg(<span>); max(time) - min(time)
+  ; variance(<exact>); stddev(<exact>); stddev_pop(n); var_pop(<int>)
   ; variance(x); stddev(x); bool_or(<bool>); mode() WITHIN GROUP (ORDER BY <int>); count(*) FILTER (WHERE <bool>)
   ; percentile_cont(0.95) WITHIN GROUP (ORDER BY <int>); percentile_disc(0.3) WITHIN GROUP (ORDER BY <int>)
   ; string_agg(<text>, ',' ORDER BY time, dev); array_agg(<int> ORDER BY time DESC, dev)
@@ -100,6 +110,8 @@ query: SELECT <any>, <any> FROM m ORDER BY m.time, m.dev; SELECT <any> FROM m OR
     ORDER BY 1, 2, 3
   ; SELECT n, count(*) FROM m <side> JOIN (VALUES (1::int8), (-77)) b (n) USING (n)
     <side> JOIN (SELECT n + 1 AS n FROM m) c USING (n) WHERE n < 50 GROUP BY n ORDER BY n
+  ; SELECT * FROM (SELECT x, dev, n FROM m WHERE <bool>) z NATURAL <side> JOIN (SELECT n, ok, dev FROM m) b
+    ORDER BY 1, 2, 3, 4
   ; SELECT dev, <int> AS k FROM m <setop> SELECT dev, n % 2 FROM m WHERE <bool> ORDER BY 1, 2
   ; SELECT n <compare> <each> (SELECT n FROM m b WHERE b.dev = a.dev AND b.time < a.time) FROM m a ORDER BY time, dev
   ; SELECT time, dev FROM m a WHERE <bool> AND n >= (SELECT max(n) FROM m b WHERE b.dev = a.dev AND b.time < a.time)

@@ -1,17 +1,21 @@
 //! Replaces operations whose results in DataFusion would be wrong, or unlike those of the shards: integers that wrap,
-//! casts that cut or know no zone, sums that depend on their order, and aggregates that take NaN in.
+//! floats that overflow, casts that cut or know no zone, sums that depend on their order, and aggregates that take NaN
+//! in.
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, LogicalPlan, Operator, WindowFunctionDefinition};
+use datafusion::logical_expr::{
+    AggregateUDF, BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, WindowFunctionDefinition,
+};
 
 use crate::functions::exact::exact_aggregate;
-use crate::functions::{calendar_frame, checked, nearest_whole, skip_nan};
+use crate::functions::{calendar_frame, checked, finite, nearest_whole, skip_nan};
+use crate::pushdown::without_casts;
 use crate::resolve::Resolver;
 use crate::value_type::{NUMERIC, ValueType};
 
@@ -31,6 +35,12 @@ pub(crate) fn make_exact(plan: LogicalPlan, resolver: &Resolver) -> Result<Logic
 fn rewrite(mut expression: Expr, schema: &DFSchema, resolver: &Resolver) -> Result<Expr> {
     let type_of = |operand: &Expr| operand.get_type(schema).unwrap_or(DataType::Null);
     let is_ours = |one: &DataType| *one == NUMERIC || resolver.is_postgres && ValueType::of(one).is_temporal();
+    if resolver.checks_floats()
+        && matches!(expression, Expr::BinaryExpr(_) | Expr::ScalarFunction(_))
+        && type_of(&expression).is_floating()
+    {
+        return Ok(with_float_check(expression, &type_of));
+    }
     let result = if let Expr::WindowFunction(_) = expression { type_of(&expression) } else { DataType::Null };
     match &mut expression {
         // The names of columns are settled by now, and an alias would hide a constant from the optimizer.
@@ -70,6 +80,37 @@ fn rewrite(mut expression: Expr, schema: &DFSchema, resolver: &Resolver) -> Resu
         calendar_frame::replace(call, result, resolver.calendar.in_zone(&zone)?)?;
     }
     Ok(expression)
+}
+
+/// Makes an operation with a float as its result fail where PostgreSQL's does.
+fn with_float_check(expression: Expr, type_of: &dyn Fn(&Expr) -> DataType) -> Expr {
+    match expression {
+        Expr::BinaryExpr(both)
+            if !is_scaled_time(&both)
+                && type_of(&both.left) == type_of(&both.right)
+                && let Some(function) = finite::checked_operator(both.op) =>
+        {
+            function.call(vec![*both.left, *both.right])
+        }
+        Expr::ScalarFunction(call) if let Some(function) = finite::checked_function(&call.func) => {
+            function.call(call.args)
+        }
+        other => other,
+    }
+}
+
+/// True for the steps of `floor(date_part('epoch', time) / N) * N`. They cannot fail, and the pushdown must see them.
+fn is_scaled_time(both: &BinaryExpr) -> bool {
+    let factor = without_casts(&both.right).as_literal().and_then(|value| value.cast_to(&DataType::Float64).ok());
+    let is_moderate = matches!(factor, Some(ScalarValue::Float64(Some(1.0..1e18))));
+    is_moderate
+        && match (&*both.left, both.op) {
+            (Expr::ScalarFunction(call), Operator::Divide) => call.name() == "date_part",
+            (Expr::ScalarFunction(call), Operator::Multiply) => {
+                call.name() == "floor" && matches!(&call.args[0], Expr::BinaryExpr(inner) if is_scaled_time(inner))
+            }
+            _ => false,
+        }
 }
 
 fn aggregate(function: &mut Arc<AggregateUDF>, arguments: &mut [Expr], type_of: &dyn Fn(&Expr) -> DataType) {

@@ -1,14 +1,20 @@
 //! The columns that `CREATE TABLE` has given a table: their order, and which of them is the time, a tag or a field. The
 //! catalogue stores them as SQL, in the form that [`Declaration::to_text`] writes.
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{ColumnDef, ColumnOption, CreateTable, Expr, Statement, TableConstraint};
 use meridian_types::FieldType;
 
+use crate::calendar::Calendar;
 use crate::error::{invalid, unsupported};
 use crate::rewrite::folded;
+use crate::routines::casts::{float, read};
+use crate::routines::kernel::Datum;
+use crate::routines::modifiers::{as_jsonb, rounded_time};
 use crate::statement::parse;
 use crate::table::TableColumn;
+use crate::value_type::JSON;
 
 /// See the module.
 #[derive(Debug)]
@@ -22,6 +28,7 @@ pub(crate) struct Declaration {
 pub(crate) struct DeclaredColumn {
     pub(crate) name: String,
     role: ColumnRole,
+    pub(crate) narrowing: Option<Narrowing>,
     /// True after `NOT NULL`.
     pub(crate) is_required: bool,
 }
@@ -31,6 +38,20 @@ enum ColumnRole {
     Time,
     Tag,
     Field(FieldType),
+}
+
+/// A declared type that takes fewer values than the column stores.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Narrowing {
+    /// The decimals of a second.
+    TimeDigits(i64),
+    /// The most characters.
+    Length(usize),
+    SmallInt,
+    Integer,
+    Real,
+    Json,
+    Jsonb,
 }
 
 impl Declaration {
@@ -92,6 +113,7 @@ impl Declaration {
                 ColumnRole::Field(FieldType::U64) => "bigint unsigned",
                 ColumnRole::Field(FieldType::Bool) => "boolean",
             };
+            let type_name = column.narrowing.map_or_else(|| type_name.to_owned(), Narrowing::type_name);
             format!("{} {type_name}{}", quoted(column), if column.is_required { " NOT NULL" } else { "" })
         });
         let key = self.columns.iter().filter(|column| !matches!(column.role, ColumnRole::Field(_))).map(quoted);
@@ -118,9 +140,7 @@ impl DeclaredColumn {
         let role = match written.split('(').next().unwrap_or_default() {
             _ if written.ends_with(']') => None,
             time if time.starts_with("timestamp") => Some(ColumnRole::Time),
-            "text" | "varchar" | "character varying" | "json" | "jsonb" | "uuid" => {
-                Some(ColumnRole::Field(FieldType::Str))
-            }
+            "text" | "varchar" | "character varying" | "json" | "jsonb" => Some(ColumnRole::Field(FieldType::Str)),
             "smallint" | "int" | "integer" | "bigint" | "int2" | "int4" | "int8" => {
                 Some(ColumnRole::Field(FieldType::I64))
             }
@@ -143,7 +163,7 @@ impl DeclaredColumn {
                 (other, _) => return Err(unsupported(format!("{other} is not supported for column {name:?}"))),
             }
         }
-        Ok(Self { name, role, is_required })
+        Ok(Self { name, role, narrowing: Narrowing::of(&written), is_required })
     }
 
     pub(crate) fn is(&self, column: TableColumn<'_>) -> bool {
@@ -154,5 +174,68 @@ impl DeclaredColumn {
             }
             _ => false,
         }
+    }
+}
+
+impl Narrowing {
+    /// Takes a type in lower case.
+    fn of(written: &str) -> Option<Self> {
+        let (name, rest) = written.split_once('(').unwrap_or((written, ""));
+        let size = rest.split([')', ' ']).next().and_then(|digits| digits.parse::<u32>().ok());
+        Some(match (name, size) {
+            ("timestamp" | "timestamptz", Some(digits)) => Self::TimeDigits(digits.into()),
+            ("varchar" | "character varying", Some(length)) => Self::Length(length as usize),
+            ("smallint" | "int2", _) => Self::SmallInt,
+            ("int" | "integer" | "int4", _) => Self::Integer,
+            ("real" | "float4", _) | ("float", Some(..25)) => Self::Real,
+            ("json", _) => Self::Json,
+            ("jsonb", _) => Self::Jsonb,
+            _ => return None,
+        })
+    }
+
+    /// Release 0.5 reads all these names too.
+    fn type_name(self) -> String {
+        match self {
+            Self::TimeDigits(digits) => format!("timestamptz({digits})"),
+            Self::Length(length) => format!("varchar({length})"),
+            Self::SmallInt => "smallint".to_owned(),
+            Self::Integer => "integer".to_owned(),
+            Self::Real => "real".to_owned(),
+            Self::Json => "json".to_owned(),
+            Self::Jsonb => "jsonb".to_owned(),
+        }
+    }
+
+    /// Returns the value that PostgreSQL would store in such a column.
+    pub(crate) fn fit(self, value: Datum, column: &str, calendar: &Calendar) -> Result<Datum> {
+        let fits = |whole: i128| {
+            if self == Self::SmallInt { i16::try_from(whole).is_ok() } else { i32::try_from(whole).is_ok() }
+        };
+        Ok(match (self, value) {
+            (Self::TimeDigits(digits), Datum::Int(nanos)) => Datum::Int(rounded_time(nanos, digits)),
+            (Self::Length(length), Datum::Text(text)) if text.trim_end_matches(' ').chars().count() > length => {
+                let text = format!(
+                    "a value has {} characters, but column {column:?} is varchar({length})",
+                    text.chars().count()
+                );
+                return Err(invalid("22001", text));
+            }
+            (Self::Length(length), Datum::Text(text)) => Datum::Text(text.chars().take(length).collect()),
+            (Self::SmallInt | Self::Integer, Datum::Int(whole)) if !fits(whole) => {
+                let text = format!("{whole} is out of range for column {column:?}, which is {}", self.type_name());
+                return Err(invalid("22003", text));
+            }
+            (Self::Real, Datum::Float(value)) => {
+                float(value, &DataType::Float32)?;
+                // By way of its text, 0.1 stays 0.1.
+                Datum::Float((value as f32).to_string().parse().unwrap_or(value))
+            }
+            (Self::Json, Datum::Text(text)) => read(&text, &JSON, calendar)?,
+            (Self::Jsonb, Datum::Text(text)) => {
+                read(&text, &JSON, calendar).and_then(|_| as_jsonb(&text)).map(Datum::Text)?
+            }
+            (_, other) => other,
+        })
     }
 }

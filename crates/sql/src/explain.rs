@@ -6,14 +6,31 @@ use datafusion::arrow::array::{RecordBatch, StringArray};
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::Statement;
+use datafusion::sql::sqlparser::ast::{Statement, UtilityOption};
 use futures::TryStreamExt;
 
+use crate::error::unsupported;
 use crate::gapfill::GapFill;
 use crate::inner_order::SortedRows;
 use crate::output::{Answer, COLUMN_MARK};
 use crate::planner::Planner;
 use crate::pushdown::{provider_of, shard_scan_of};
+
+/// True if the options in parentheses turn `ANALYZE` on. Those that ask for further details change nothing.
+pub(crate) fn asks_to_run(options: &[UtilityOption]) -> Result<bool> {
+    let mut runs = false;
+    for option in options {
+        let value = option.arg.as_ref().map(|value| value.to_string().trim_matches('\'').to_ascii_lowercase());
+        match (&*option.name.value.to_ascii_lowercase(), value.as_deref()) {
+            ("analyze" | "analyse", value) => runs = !matches!(value, Some("false" | "off" | "0")),
+            ("format", Some(format)) if format != "text" => {
+                return Err(unsupported(format!("EXPLAIN has only the format text, not {format}: leave FORMAT out")));
+            }
+            _ => {}
+        }
+    }
+    Ok(runs)
+}
 
 /// With `runs`, the query is run, and the rows of each scan are counted.
 pub(crate) async fn run(planner: &Planner, query: Statement, runs: bool, answer: Answer<'_>) -> Result<u64> {

@@ -5,6 +5,7 @@ mod anomaly; // anomaly_score
 pub(crate) mod bucket; // time_bucket and its relatives
 pub(crate) mod calendar_frame; // window frames of local days
 pub(crate) mod exact; // sums, means and deviations
+pub(crate) mod finite; // arithmetic of floats that fails on overflow
 mod forecast; // forecast
 pub(crate) mod numeric_sum; // the sum of numeric values
 mod regular_series; // a series at equal steps, and its seasons
@@ -30,17 +31,23 @@ use datafusion::logical_expr::{
 
 use crate::error::invalid;
 use crate::postgres_types::PostgresType;
-use crate::resolve::{NEGATIVE, TYPED, WITH_MODIFIERS};
+use crate::resolve::{BLANK_PADDED, NEGATIVE, ONE_BYTE, POSITIVE, TYPED, WITH_EACH, WITH_MODIFIERS};
 use crate::routines::{self, Overload};
 
 pub(crate) const SKIP_NAN: &str = "skip_nan";
 /// Takes the list of a subquery's rows, and fails if it has several.
 pub(crate) const ONLY_ROW: &str = "_only_row";
+/// Takes the arguments of `locf`, and is true in the windows before the first value that it can carry forward.
+pub(crate) const BEFORE_VALUES: &str = "_before_values";
 /// The functions without a signature that the resolver replaces.
-const RESOLVED: [&str; 9] = [
+const RESOLVED: [&str; 13] = [
     TYPED,
     NEGATIVE,
+    POSITIVE,
     WITH_MODIFIERS,
+    BLANK_PADDED,
+    ONE_BYTE,
+    WITH_EACH,
     "pg_typeof",
     "_mode",
     "_percentile_cont",
@@ -110,7 +117,7 @@ fn by_name<T>(functions: Vec<Arc<T>>, names: fn(&T) -> (&str, &[String])) -> BTr
     entries.collect()
 }
 
-fn own_scalars() -> [ScalarUDF; 7] {
+fn own_scalars() -> [ScalarUDF; 8] {
     let unfilled = |_: &[ArrayRef]| {
         Err(invalid(
             "42000",
@@ -123,8 +130,13 @@ fn own_scalars() -> [ScalarUDF; 7] {
             |types| Some((vec![in_nanos(only(types)?)?], DataType::Int64)),
             |arrays| Ok(cast(&arrays[0], &DataType::Int64)?),
         ),
-        array_function("locf", same_types::<1>, unfilled),
-        array_function("interpolate", |types| only(types)?.is_numeric().then(floats), unfilled),
+        array_function("locf", |types| fill_types(types, types.first()?, types.first()?), unfilled),
+        array_function(BEFORE_VALUES, |types| fill_types(types, types.first()?, &DataType::Boolean), unfilled),
+        array_function(
+            "interpolate",
+            |types| fill_types(types, &DataType::Float64, &DataType::Float64).filter(|_| types[0].is_numeric()),
+            unfilled,
+        ),
         array_function(
             "format_type",
             |types| (types.len() == 2).then(|| (vec![DataType::Int64; 2], DataType::Utf8)),
@@ -219,6 +231,12 @@ fn only(types: &[DataType]) -> Option<&DataType> {
 
 fn same_types<const N: usize>(types: &[DataType]) -> Option<(Vec<DataType>, DataType)> {
     (types.len() == N).then(|| (types.to_vec(), types[0].clone()))
+}
+
+/// A function that fills gaps takes a value, and perhaps `treat_null_as_missing`.
+fn fill_types(types: &[DataType], value: &DataType, result: &DataType) -> Option<(Vec<DataType>, DataType)> {
+    let arguments = [value.clone(), DataType::Boolean];
+    matches!(types.len(), 1 | 2).then(|| (arguments[..types.len()].to_vec(), result.clone()))
 }
 
 fn floats() -> (Vec<DataType>, DataType) {

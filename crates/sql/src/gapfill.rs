@@ -6,10 +6,10 @@ mod fill; // the rows, and the values of locf and interpolate
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, TableType};
@@ -17,12 +17,14 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::StreamingTableExec;
 use meridian_types::limits::QUERY_WINDOWS_MAX;
 
-use self::fill::{Fill, FilledRows, GapLayout};
+use self::fill::{Fill, FillMethod, FilledRows, GapLayout};
 use crate::error::{invalid, over_limit, unsupported};
+use crate::functions::BEFORE_VALUES;
 use crate::functions::bucket::{bucket_bounds, bucket_windows};
 use crate::identity::Origin;
 use crate::planner::Planner;
 use crate::pushdown::filter::time_bounds;
+use crate::pushdown::without_casts;
 use crate::table::{ShardFilter, place_of};
 
 /// The rows of an aggregate, and those of its gaps.
@@ -83,11 +85,21 @@ fn time_column(aggregate: &Aggregate) -> Result<Option<usize>> {
     Ok(found)
 }
 
-fn fill_of(expression: &Expr) -> Option<(Fill, Expr)> {
-    let Expr::ScalarFunction(call) = expression else { return None };
-    let fill =
-        [("locf", Fill::Previous), ("interpolate", Fill::Linear)].into_iter().find(|(name, _)| *name == call.name())?;
-    Some((fill.1, call.args.first()?.clone()))
+/// Returns the fill and the argument of a call. A NULL is missing by default if `skips_null`.
+fn fill_of(expression: &Expr, skips_null: bool) -> Result<Option<(Fill, Expr)>> {
+    let Expr::ScalarFunction(call) = expression else { return Ok(None) };
+    let method = match call.name() {
+        "locf" => FillMethod::Previous,
+        "interpolate" => FillMethod::Linear,
+        BEFORE_VALUES => FillMethod::BeforeValues,
+        _ => return Ok(None),
+    };
+    let skips_null = match call.args.get(1).map(|flag| without_casts(flag).as_literal()) {
+        None => skips_null,
+        Some(Some(ScalarValue::Boolean(Some(flag)))) => *flag,
+        Some(_) => return Err(unsupported("treat_null_as_missing takes true or false")),
+    };
+    Ok(Some((Fill { method, skips_null }, call.args[0].clone())))
 }
 
 /// Returns the nodes `above` the aggregate on top of its filled rows. The first of them is the top.
@@ -97,10 +109,13 @@ fn replace(
     above: &[&LogicalPlan],
     notes: &mut Vec<String>,
 ) -> Result<LogicalPlan> {
+    // InfluxDB 3 fills every NULL, and TimescaleDB only the windows without a row.
+    let group = aggregate.group_expr[time].clone().unalias();
+    let skips_null = !matches!(group, Expr::ScalarFunction(call) if call.name() == "time_bucket_gapfill");
     let mut fills = Vec::new();
     for expression in above.iter().flat_map(|node| node.expressions()) {
         expression.apply(|one| {
-            Ok(fill_of(one)
+            Ok(fill_of(one, skips_null)?
                 .map(|fill| place_of(&mut fills, fill))
                 .map_or(TreeNodeRecursion::Continue, |_| TreeNodeRecursion::Jump))
         })?;
@@ -110,7 +125,11 @@ fn replace(
     let inputs = inputs.enumerate().map(|(place, input)| input.alias(format!("c{place}")));
     let input = planner
         .simplify(LogicalPlanBuilder::from(LogicalPlan::Aggregate(aggregate.clone())).project(inputs)?.build()?)?;
-    let fields = input.schema().fields().iter().map(|field| Field::new(field.name(), field.data_type().clone(), true));
+    let methods = aggregate.schema.fields().iter().map(|_| None).chain(fills.iter().map(|(fill, _)| Some(fill.method)));
+    let fields = input.schema().fields().iter().zip(methods).map(|(field, method)| {
+        let is_flag = method == Some(FillMethod::BeforeValues);
+        Field::new(field.name(), if is_flag { DataType::Boolean } else { field.data_type().clone() }, true)
+    });
     let layout = Arc::new(GapLayout {
         schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())),
         groups: aggregate.group_expr.len(),
@@ -129,7 +148,7 @@ fn replace(
         let expressions = node.expressions().into_iter().map(|expression| {
             let name = NamePreserver::new(node).save(&expression);
             let replaced = expression.transform_down(|one| {
-                let place = fill_of(&one).and_then(|fill| fills.iter().position(|known| *known == fill));
+                let place = fill_of(&one, skips_null)?.and_then(|fill| fills.iter().position(|known| *known == fill));
                 Ok(place.map_or(Transformed::no(one), |place| Transformed::yes(filled(place))))
             });
             replaced.data().map(|expression| name.restore(expression))

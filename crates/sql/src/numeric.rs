@@ -5,6 +5,7 @@
 //! Numbers are big-endian, and the middle part is inverted for a negative number.
 
 pub(crate) mod pattern; // to_char
+pub(crate) mod powers; // roots, powers and logarithms
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -5,6 +5,7 @@
 //! gets wrong is replaced. Why: docs/internals/design/sql.md.
 
 mod aggregates; // aggregates and window functions
+mod arrays; // subscripts and comparisons of arrays
 mod calls; // chooses among the signatures of a function
 pub(crate) mod casts; // constants, casts and common types
 mod operators; // arithmetic and comparisons
@@ -12,16 +13,20 @@ pub(crate) mod relations; // UNION and VALUES
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawScalarExpr, TypePlanner};
+use datafusion::logical_expr::planner::{
+    ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr, TypePlanner,
+};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlanBuilder, Operator, Subquery, binary_expr};
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
 
 use crate::calendar::Calendar;
+use crate::error::unsupported;
 use crate::functions::Functions;
 use crate::identity::Identities;
 use crate::value_type::{JSON, NUMERIC, ValueType};
@@ -30,6 +35,14 @@ use crate::value_type::{JSON, NUMERIC, ValueType};
 pub(crate) const TYPED: &str = "_typed";
 /// Stands for the sign `-`.
 pub(crate) const NEGATIVE: &str = "_negative";
+/// Stands for the sign `+`.
+pub(crate) const POSITIVE: &str = "_positive";
+/// Stands for `ANY` or `ALL` with an array. Takes the value, the array, the operator, and true for `ANY`.
+pub(crate) const WITH_EACH: &str = "_with_each";
+/// Follows a cast to `char(n)`. Takes the value and the length.
+pub(crate) const BLANK_PADDED: &str = "_blank_padded";
+/// Stands for a cast to `"char"`. Takes the value, and 1 for a cast to an array.
+pub(crate) const ONE_BYTE: &str = "_one_byte";
 /// Follows a cast to a type with a length or precision. Takes the value, that size, and the scale.
 pub(crate) const WITH_MODIFIERS: &str = "_with_modifiers";
 
@@ -39,6 +52,7 @@ pub(crate) struct Resolver {
     pub(crate) calendar: Calendar,
     pub(crate) is_postgres: bool,
     functions: Arc<Functions>,
+    checks_floats: AtomicBool,
     /// The type that each placeholder got first.
     pub(crate) parameters: Mutex<BTreeMap<String, DataType>>,
     pub(crate) identities: Identities,
@@ -53,7 +67,18 @@ pub(crate) struct Scope<'a> {
 
 impl Resolver {
     pub(crate) fn new(calendar: Calendar, is_postgres: bool, functions: Arc<Functions>) -> Self {
-        Self { calendar, is_postgres, functions, parameters: Mutex::default(), identities: Identities::default() }
+        let (parameters, identities) = <_>::default();
+        Self { calendar, is_postgres, functions, checks_floats: is_postgres.into(), parameters, identities }
+    }
+
+    /// True if an overflow of floats, or their division by zero, is an error. Queries of InfluxDB 3 get an infinity.
+    pub(crate) fn checks_floats(&self) -> bool {
+        self.checks_floats.load(Ordering::Relaxed)
+    }
+
+    /// Turns the checks on for any protocol, so that no such infinity changes what is stored.
+    pub(crate) fn check_floats(&self) {
+        self.checks_floats.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn over<'a>(&'a self, schema: &'a DFSchema) -> Scope<'a> {
@@ -75,11 +100,18 @@ fn with_name(expression: Expr, name: Option<String>) -> Expr {
 }
 
 impl ExprPlanner for Resolver {
-    fn plan_binary_op(&self, both: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
-        let Some(operator) = operators::operator_of(&both.op) else { return Ok(PlannerResult::Original(both)) };
+    fn plan_binary_op(&self, mut both: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         let scope = self.over(schema);
+        if let Some(compared) = scope.compare_arrays(&both.left, &both.op, &both.right)? {
+            return Ok(PlannerResult::Planned(compared));
+        }
+        let Some(operator) = operators::operator_of(&both.op) else { return Ok(PlannerResult::Original(both)) };
         // DataFusion's own hooks plan the operators of arrays.
         if operator == Operator::StringConcat && [&both.left, &both.right].into_iter().any(|one| scope.is_list(one)) {
+            // A string beside an array is an array too.
+            if self.is_postgres {
+                scope.in_place(vec![&mut both.left, &mut both.right], Scope::unify)?;
+            }
             return Ok(PlannerResult::Original(both));
         }
         self.replace(binary_expr(both.left, operator, both.right), |both| scope.resolve(both))
@@ -98,6 +130,7 @@ impl ExprPlanner for Resolver {
             (NEGATIVE, [value]) => {
                 self.replace(Expr::Negative(Box::new(std::mem::take(value))), |negative| scope.resolve(negative))?
             }
+            (POSITIVE, [value]) => scope.positive(std::mem::take(value))?,
             _ => {
                 let call = Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&func), args.clone()));
                 let resolved = scope.resolve(call.clone())?;
@@ -112,7 +145,35 @@ impl ExprPlanner for Resolver {
     }
 
     fn plan_array_literal(&self, items: Vec<Expr>, schema: &DFSchema) -> Result<PlannerResult<Vec<Expr>>> {
-        self.over(schema).unify(items).map(PlannerResult::Original)
+        let scope = self.over(schema);
+        if self.is_postgres && items.iter().any(|item| scope.is_list(item)) {
+            return Err(arrays::several_dimensions());
+        }
+        scope.unify(items).map(PlannerResult::Original)
+    }
+
+    fn plan_field_access(
+        &self,
+        access: RawFieldAccessExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawFieldAccessExpr>> {
+        let scope = self.over(schema);
+        match self.is_postgres && scope.is_list(&access.expr) {
+            true => scope.subscript(access.expr, access.field_access).map(PlannerResult::Planned),
+            false => Ok(PlannerResult::Original(access)),
+        }
+    }
+
+    /// In SQL, an aggregate of only outer columns summarizes the outer query. DataFusion knows no such aggregate.
+    fn plan_aggregate(&self, call: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
+        let parts = || call.args.iter().chain(call.filter.as_deref()).chain(call.order_by.iter().map(|key| &key.expr));
+        if parts().any(Expr::contains_outer) && !parts().any(Expr::any_column_refs) {
+            return Err(unsupported(format!(
+                "{} of only the columns of an outer query is not supported: compute it in that query",
+                call.func.name()
+            )));
+        }
+        Ok(PlannerResult::Original(call))
     }
 }
 

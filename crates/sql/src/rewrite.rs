@@ -9,6 +9,7 @@ mod frames; // counts of rows in windows
 mod marks; // expressions that the resolver must see
 mod names; // names of columns
 mod order; // names in ORDER BY
+mod rows; // comparisons of rows
 mod scopes; // names in WITH
 mod subqueries; // subqueries that DataFusion cannot join
 mod tables; // functions in FROM
@@ -17,9 +18,9 @@ mod using; // joins by the names of columns
 
 use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
-    Ident, NamedWindowExpr, ObjectName, Query, Select, SetExpr, Statement, TableAlias, TableFactor, UnaryOperator,
-    Value, WindowType,
+    AccessExpr, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
+    FunctionArguments, Ident, NamedWindowExpr, ObjectName, Query, Select, SetExpr, Statement, Subscript, TableAlias,
+    TableFactor, UnaryOperator, Value, WindowType,
 };
 use datafusion::sql::sqlparser::dialect::{GenericDialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::parser::Parser;
@@ -34,6 +35,9 @@ pub(crate) use self::using::join_on_columns;
 pub(crate) use self::{aggregates::COLLECTING, calls::MACROS, calls::OF_SESSION};
 use crate::error::{syntax, unsupported};
 use crate::planner::Planner;
+use crate::resolve::{TYPED, WITH_EACH};
+use crate::routines::patterns::TRANSLATED;
+use crate::routines::patterns::syntax::translate;
 use crate::walk::{WalkStep, try_walk};
 
 pub(crate) fn to_datafusion(statement: &mut Statement, planner: &Planner) -> Result<()> {
@@ -55,6 +59,7 @@ pub(crate) fn to_datafusion(statement: &mut Statement, planner: &Planner) -> Res
                     }
                 }
                 tables::chain_laterals(select);
+                tables::qualify_wildcards(select);
                 calls::expand_forecasts(select)?;
             }
             WalkStep::AfterTable(table) => tables::rewrite(table, planner)?,
@@ -69,6 +74,7 @@ pub(crate) fn to_datafusion(statement: &mut Statement, planner: &Planner) -> Res
                 subqueries::compare_with_each(expression)?;
             }
             WalkStep::AfterExpression(expression) => {
+                rows::compare_values(expression)?;
                 if let Some(replacement) = rewritten(expression, planner)? {
                     *expression = replacement;
                 }
@@ -181,7 +187,7 @@ pub(crate) fn folded(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
 }
 
-fn last_name(name: &ObjectName) -> String {
+pub(crate) fn last_name(name: &ObjectName) -> String {
     name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
 }
 
@@ -253,11 +259,15 @@ fn rewritten(expression: &mut Expr, planner: &Planner) -> Result<Option<Expr>> {
             time_calls::spell_interval(interval)?;
             None
         }
-        Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => {
-            listed_items(right).map(|list| among(left, list, false))
-        }
-        Expr::AllOp { left, compare_op: BinaryOperator::NotEq, right } => {
-            listed_items(right).map(|list| among(left, list, true))
+        Expr::AnyOp { .. } | Expr::AllOp { .. } => compare_with_items(expression, catalog.is_postgres),
+        Expr::CompoundFieldAccess { access_chain, .. } => {
+            for access in access_chain {
+                if let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) = access {
+                    lower_bound.get_or_insert(template("1", &[])?);
+                    upper_bound.get_or_insert(template(&i32::MAX.to_string(), &[])?);
+                }
+            }
+            None
         }
         Expr::BinaryOp { left, op: BinaryOperator::PGExp, right } => {
             Some(call("power", vec![(**left).clone(), (**right).clone()]))
@@ -269,7 +279,7 @@ fn rewritten(expression: &mut Expr, planner: &Planner) -> Result<Option<Expr>> {
             }
             casts::compare_functions(left, right)?;
             if catalog.is_postgres && matches!(&*op.to_string(), "~" | "~*" | "!~" | "!~*") {
-                match_newlines(right)?;
+                translate_pattern(right)?;
             }
             None
         }
@@ -283,12 +293,11 @@ fn rewritten(expression: &mut Expr, planner: &Planner) -> Result<Option<Expr>> {
     })
 }
 
-/// In PostgreSQL, a dot also matches a newline.
-fn match_newlines(pattern: &mut Expr) -> Result<()> {
+/// Puts a regular expression into the syntax that DataFusion and the shards read.
+fn translate_pattern(pattern: &mut Expr) -> Result<()> {
     *pattern = match text_of(pattern) {
-        Some(own) if !own.contains('.') => return Ok(()),
-        Some(own) => text(&format!("(?s){own}")),
-        None => template("('(?s)' || $1)", std::slice::from_ref(pattern))?,
+        Some(own) => translate(own, "").map(|own| text(&(own.flags + &own.body)))?,
+        None => call(TRANSLATED, vec![pattern.clone()]),
     };
     Ok(())
 }
@@ -303,10 +312,24 @@ fn negate_base(expression: &mut Expr) {
     }
 }
 
-fn among(value: &Expr, list: Vec<Expr>, negated: bool) -> Expr {
-    match list.is_empty() {
-        true => Expr::value(Value::Boolean(negated)),
-        false => Expr::InList { expr: Box::new(value.clone()), list, negated },
+/// Replaces `ANY` or `ALL` with an array. DataFusion's would not be NULL where an item is.
+fn compare_with_items(expression: &Expr, is_postgres: bool) -> Option<Expr> {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let (Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right }) = expression else {
+        return None;
+    };
+    let (is_any, flag) = (matches!(expression, Expr::AnyOp { .. }), |is_set| Expr::value(Value::Boolean(is_set)));
+    match (compare_op, is_any, listed_items(right)) {
+        (_, _, Some(items)) if items.is_empty() => Some(flag(!is_any)),
+        (Eq, true, Some(list)) | (NotEq, false, Some(list)) => {
+            Some(Expr::InList { expr: left.clone(), list, negated: !is_any })
+        }
+        (Eq | NotEq | Lt | LtEq | Gt | GtEq, ..) if !matches!(**right, Expr::Subquery(_)) => {
+            let arguments = vec![(**left).clone(), (**right).clone(), text(&compare_op.to_string()), flag(is_any)];
+            let replaced = call(WITH_EACH, arguments);
+            Some(if is_postgres { replaced } else { call(TYPED, vec![replaced, expression.clone()]) })
+        }
+        _ => None,
     }
 }
 

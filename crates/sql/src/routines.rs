@@ -1,11 +1,14 @@
 //! Functions and operators that compute one row at a time, each with the signatures that it has in PostgreSQL. The
 //! resolver chooses among these, and casts the arguments.
 
+pub(crate) mod arrays; // slices and comparisons
 pub(crate) mod casts; // from one type to another
 pub(crate) mod kernel; // runs a routine over arrays
 pub(crate) mod lists; // percentiles, modes and counters
+pub(crate) mod modifiers; // lengths and precisions of types
 mod numbers; // numeric, rounding and JSON
-mod patterns; // regular expressions
+pub(crate) mod patterns; // regular expressions
+mod statistics; // the last steps of sums, variances and correlations
 mod times; // dates, times and intervals
 
 use std::collections::BTreeMap;
@@ -33,10 +36,16 @@ pub(crate) struct Overload {
 pub(crate) fn overloads() -> BTreeMap<&'static str, Vec<Overload>> {
     let named = |name: &str| ValueType::named(name.trim()).expect("a signature names types");
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (name, signatures, kernel) in
-        [numbers::ROUTINES, times::OPERATORS, times::FUNCTIONS, lists::ACCESSORS, patterns::ROUTINES]
-            .into_iter()
-            .flatten()
+    for (name, signatures, kernel) in [
+        numbers::ROUTINES,
+        statistics::ROUTINES,
+        times::OPERATORS,
+        times::FUNCTIONS,
+        lists::ACCESSORS,
+        patterns::ROUTINES,
+    ]
+    .into_iter()
+    .flatten()
     {
         all.entry(*name).or_default().extend(signatures.split('|').map(|signature| {
             let (parameters, result) = signature.split_once("->").expect("a signature has a result");

@@ -1,7 +1,7 @@
 //! Runs a statement by its kind, and refuses all kinds that are not listed here.
 
 use datafusion::common::Result;
-use datafusion::sql::sqlparser::ast::{CopySource, CopyTarget, ObjectType, Statement};
+use datafusion::sql::sqlparser::ast::{CopySource, CopyTarget, Expr, ObjectType, SetExpr, Statement};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use meridian_sql_wire::{Completion, FromWorker, Parameters, SqlToken, tokens};
@@ -27,8 +27,7 @@ pub(crate) async fn run(
     let (mut command, mut explains) = (if shown.is_some() { "SHOW" } else { "SELECT" }, None);
     let mut statement = match parse(shown.as_deref().unwrap_or(text))? {
         Statement::Explain { statement, analyze, options, format: None, .. } => {
-            let has_analyze = options.iter().flatten().any(|option| option.name.value.eq_ignore_ascii_case("analyze"));
-            (command, explains) = ("EXPLAIN", Some(analyze || has_analyze));
+            (command, explains) = ("EXPLAIN", Some(explain::asks_to_run(&options.unwrap_or_default())? || analyze));
             *statement
         }
         Statement::Copy { source, to: true, target: CopyTarget::Stdout, options, legacy_options, .. } => {
@@ -68,7 +67,11 @@ pub(crate) async fn run(
     if matches!(command, "INSERT 0" | "DELETE") && !answer.describes_only() {
         check_writable(planner)?;
     }
-    rewrite::join_on_columns(&mut statement)?;
+    if matches!(command, "INSERT 0" | "DELETE") {
+        planner.resolver.check_floats();
+    }
+    refuse_inner_changes(&mut statement, command)?;
+    rewrite::join_on_columns(&mut statement, planner)?;
     rewrite::name_columns(&mut statement, planner.catalog.is_postgres);
     answer.parameters = parameters::bind(planner, &mut statement, values, answer.describes_only())?;
     let rows = match (statement, explains) {
@@ -83,6 +86,27 @@ pub(crate) async fn run(
     };
     let settings = if rows > 0 && command == "SELECT" { planner.catalog.settings.take() } else { Vec::new() };
     Ok(Completion { settings, ..Completion::new(command, rows) })
+}
+
+/// Refuses what a query, at any depth, would change.
+fn refuse_inner_changes(statement: &mut Statement, command: &str) -> Result<()> {
+    try_walk(statement, |step| match step {
+        WalkStep::BeforeQuery(query) => match &*query.body {
+            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => Err(unsupported(
+                "a change is not supported inside a query or after WITH: begin the statement with INSERT or DELETE",
+            )),
+            _ => Ok(()),
+        },
+        WalkStep::BeforeSelect(select) if select.into.is_some() => {
+            Err(unsupported("SELECT INTO is not supported: use CREATE TABLE, and INSERT … SELECT"))
+        }
+        WalkStep::BeforeExpression(Expr::Function(call))
+            if command != "SELECT" && rewrite::last_name(&call.name) == "set_config" =>
+        {
+            Err(unsupported("set_config is supported only in a plain SELECT: use SET"))
+        }
+        _ => Ok(()),
+    })
 }
 
 /// Fails for a mistake in the syntax of a statement, so that none of its message runs.

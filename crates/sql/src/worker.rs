@@ -7,6 +7,7 @@ use std::sync::Arc;
 use datafusion::common::{DataFusionError, Result};
 use meridian_sql_wire::{Completion, FromWorker, SqlInput, SqlRequest, ToWorker};
 
+use crate::calendar::MICROSECOND;
 use crate::catalog::Catalog;
 use crate::error::for_client;
 use crate::functions::Functions;
@@ -26,8 +27,10 @@ pub fn serve(connection: Box<dyn Connection>) -> io::Result<()> {
             Err(error) => return Err(error),
         };
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let planner =
-                Planner::new(Catalog::new(link.clone(), &request, has_row_field), Arc::clone(&functions), now)?;
+            let catalog = Catalog::new(link.clone(), &request, has_row_field);
+            // A client must find a row by the time that it is shown.
+            let now = if catalog.is_postgres { now - now.rem_euclid(MICROSECOND) } else { now };
+            let planner = Planner::new(catalog, Arc::clone(&functions), now)?;
             // The runtime ends with the request, and with it all tasks that could still speak to the router.
             tokio::runtime::Builder::new_current_thread().build()?.block_on(answer(&planner, &request, &body))
         }));

@@ -8,10 +8,12 @@ use meridian_sql_wire::{FromWorker, InsertedRow, TableAction, TableChange, WireV
 use meridian_types::FieldType;
 
 use super::table_name;
-use crate::calendar::stored_time;
+use crate::calendar::{Calendar, stored_time};
+use crate::declaration::Narrowing;
 use crate::error::{external, hint, invalid, unsupported};
 use crate::planner::Planner;
 use crate::routines::kernel::Datum;
+use crate::routines::modifiers::rounded_time;
 use crate::table::{StoredTable, TableColumn};
 
 /// Values, and bytes of text, from which rows are sent.
@@ -25,7 +27,9 @@ pub(super) struct NewRows {
     targets: Vec<(String, usize)>,
     /// The places of the columns that are `NOT NULL`, with their names.
     required: Vec<(String, usize)>,
-    now: i64,
+    /// For each column of the table, its declared type, if that is narrower than the stored one.
+    narrowings: Vec<Option<Narrowing>>,
+    calendar: Calendar,
     rows: Vec<InsertedRow>,
 }
 
@@ -50,7 +54,10 @@ impl NewRows {
         let required =
             declared.filter_map(|one| table.visible.iter().find(|(name, index)| *name == one.name && *index > 0));
         let required = required.cloned().collect();
-        Ok(Self { table, targets, required, now: planner.resolver.calendar.now, rows: Vec::new() })
+        let narrowing =
+            |index| table.declaration.as_ref()?.columns.iter().find(|one| one.is(table.column(index)))?.narrowing;
+        let narrowings = (0..table.schema.fields().len()).map(narrowing).collect();
+        Ok(Self { table, targets, required, narrowings, calendar: planner.resolver.calendar.clone(), rows: Vec::new() })
     }
 
     /// Returns the name and the type of each column that is filled.
@@ -71,8 +78,16 @@ impl NewRows {
                 .any(|(target, value)| target.1 == index && !matches!(value, None | Some(Datum::Null)))
         };
         self.required.iter().find(|(_, index)| !has_value(*index)).map_or(Ok(()), |(name, _)| Err(lacks(name)))?;
-        let mut row = InsertedRow { time: self.now, ..InsertedRow::default() };
+        let now = match self.narrowings[0] {
+            Some(Narrowing::TimeDigits(digits)) => stored_time(rounded_time(self.calendar.now.into(), digits))?,
+            _ => self.calendar.now,
+        };
+        let mut row = InsertedRow { time: now, ..InsertedRow::default() };
         for ((name, index), value) in self.targets.iter().zip(values) {
+            let value = match (self.narrowings[*index], value) {
+                (Some(narrowing), Some(value)) => Some(narrowing.fit(value, name, &self.calendar)?),
+                (_, value) => value,
+            };
             let too_large = |value| invalid("22003", format!("{value} is out of range for column {name:?}"));
             let (field, value) = match (self.table.column(*index), value) {
                 (TableColumn::Time, Some(Datum::Null)) => return Err(lacks(name)),

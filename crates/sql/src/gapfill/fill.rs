@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array, RecordBatch, UInt32Array};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int64Array, RecordBatch, UInt32Array,
+};
 use datafusion::arrow::compute::{cast, concat_batches, take};
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
@@ -14,13 +16,22 @@ use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::{TryStreamExt, stream};
 use meridian_types::Map;
 
-/// The value of a column where it is NULL.
+/// The way in which a column gets values for the windows that lack one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fill {
-    /// The last one before.
+pub(super) struct Fill {
+    pub(super) method: FillMethod,
+    /// True if a window with NULL counts as one without a row. Otherwise its NULL is a value like any other.
+    pub(super) skips_null: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum FillMethod {
+    /// The last value before.
     Previous,
-    /// That on the line between its neighbours, if it has both.
+    /// The value on the line between its neighbours, if both are numbers.
     Linear,
+    /// In place of the values, true where none comes before.
+    BeforeValues,
 }
 
 /// The columns: first the groups, then the aggregates, then one for each fill.
@@ -89,26 +100,37 @@ impl GapLayout {
                 None if place == self.time => cast(&Int64Array::from(starts.clone()), column.data_type())?,
                 None if place < self.groups => take(column, &any, None)?,
                 None => take(column, &found, None)?,
-                Some(Fill::Previous) => {
-                    let last = found.iter().scan(None, |last, row| {
-                        *last = row.filter(|row| column.is_valid(*row as usize)).or(*last);
-                        Some(*last)
-                    });
-                    take(column, &last.collect::<UInt32Array>(), None)?
-                }
-                Some(Fill::Linear) => {
-                    Arc::new(interpolate(&starts, take(column, &found, None)?.as_primitive::<Float64Type>()))
-                }
+                Some(fill) => fill.apply(column, &found, &starts)?,
             })
         });
         Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns.collect::<Result<_>>()?)?)
     }
 }
 
-fn interpolate(times: &[i64], values: &Float64Array) -> Float64Array {
+impl Fill {
+    /// `found` has the row of each window, if it has one.
+    fn apply(self, column: &ArrayRef, found: &UInt32Array, starts: &[i64]) -> Result<ArrayRef> {
+        let counts = |row: &u32| !self.skips_null || column.is_valid(*row as usize);
+        let rows: UInt32Array = found.iter().map(|row| row.filter(counts)).collect();
+        let latest = rows.iter().scan(None, |last, row| {
+            *last = row.or(*last);
+            Some(*last)
+        });
+        Ok(match self.method {
+            FillMethod::Previous => take(column, &latest.collect::<UInt32Array>(), None)?,
+            FillMethod::BeforeValues => Arc::new(BooleanArray::from_iter(latest.map(|row| Some(row.is_none())))),
+            FillMethod::Linear => {
+                let known = Vec::from_iter((0..rows.len()).filter(|window| rows.is_valid(*window)));
+                Arc::new(interpolate(starts, take(column, &rows, None)?.as_primitive::<Float64Type>(), &known))
+            }
+        })
+    }
+}
+
+/// Fills the windows between those that are `known`.
+fn interpolate(times: &[i64], values: &Float64Array, known: &[usize]) -> Float64Array {
     let mut filled: Vec<Option<f64>> = values.iter().collect();
-    let known: Vec<usize> = (0..values.len()).filter(|row| values.is_valid(*row)).collect();
-    for &[from, to] in known.array_windows() {
+    for &[from, to] in known.array_windows().filter(|[from, to]| values.is_valid(*from) && values.is_valid(*to)) {
         let (rise, run) = (values.value(to) - values.value(from), times[to].abs_diff(times[from]) as f64);
         for row in from + 1..to {
             filled[row] = Some(values.value(from) + rise * (times[row].abs_diff(times[from]) as f64 / run));

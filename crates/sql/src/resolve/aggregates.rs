@@ -5,11 +5,16 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::logical_expr::{Expr, ExprSchemable, Operator, WindowFrameUnits, WindowFunctionDefinition, cast, lit};
+use datafusion::functions::math::expr_fn::abs;
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, Operator, WindowFrameUnits, WindowFunctionDefinition, cast, lit, when,
+};
 
 use super::Scope;
+use super::arrays::several_dimensions;
 use super::casts::constant_of;
 use crate::equality::by_value;
+use crate::error::unsupported;
 use crate::functions::numeric_sum::NUMERIC_SUM;
 use crate::routines::kernel::{Kernel, KernelCall};
 use crate::routines::lists;
@@ -59,17 +64,32 @@ impl Scope<'_> {
                     self.routine("_interval_of", &parts.into_iter().collect::<Result<Vec<_>>>()?)?.unwrap_or_default();
                 if name == "sum" { Ok(sum) } else { self.binary(sum, Operator::Divide, with("count", args)?) }
             }
+            // PostgreSQL counts a level line as a perfect fit.
+            ("regr_r2", [_, _]) if self.resolver.is_postgres => {
+                let is_level =
+                    with("regr_sxx", args.clone())?.gt(lit(0.0)).and(with("regr_syy", args.clone())?.eq(lit(0.0)));
+                when(is_level, lit(1.0)).otherwise(self.finished("_correlation", &[with(&name, args)?])?)
+            }
+            ("corr" | "regr_r2", [_, _]) => self.finished("_correlation", &[with(&name, args)?]),
+            ("sum", [Float8]) if self.resolver.checks_floats() => {
+                self.finished("_no_overflow", &[with("sum", args.clone())?, with("avg", args)?])
+            }
+            (_, [Float4 | Float8]) if is_spread && self.resolver.checks_floats() => {
+                self.spread_of_floats(&call, &name, args)
+            }
             _ if !self.resolver.is_postgres => Ok(call),
+            ("array_agg", _) if args.iter().any(|one| self.is_list(one)) => Err(several_dimensions()),
             ("sum", [Numeric]) if args[0].get_type(self.schema)? == NUMERIC => with(NUMERIC_SUM, args),
             ("avg", [Numeric]) if args[0].get_type(self.schema)? == NUMERIC => {
-                self.binary(with(NUMERIC_SUM, args.clone())?, Operator::Divide, with("count", args)?)
+                let count = with("count", vec![self.finished("_skip_nan", &args)?])?;
+                self.binary(with(NUMERIC_SUM, args)?, Operator::Divide, count)
             }
             ("sum", [Int8 | Numeric]) => self.coerce(with("sum", args)?, Numeric),
             ("sum", [Float4]) => self.coerce(with("sum", args)?, Float4),
             ("avg", [Int2 | Int4 | Int8 | Numeric]) => {
-                Ok(self.routine("_mean", &[with("avg", args.clone())?, with("count", args)?])?.unwrap_or_default())
+                self.finished("_mean", &[with("avg", args.clone())?, with("count", args)?])
             }
-            (_, [Int2 | Int4 | Int8 | Numeric]) if is_spread => self.coerce(with(&name, args)?, Numeric),
+            (_, [Int2 | Int4 | Int8 | Numeric]) if is_spread => self.exact_spread(&call, &name, args.remove(0)),
             ("lag" | "lead", [_, _, _]) => {
                 let [value, _, default] = &mut args[..] else { unreachable!("there are three") };
                 self.in_place(vec![value, default], Self::unify)?;
@@ -84,6 +104,42 @@ impl Scope<'_> {
                 })
             }
         }
+    }
+
+    /// Makes a variance or a deviation of integers or of `numeric` values.
+    fn exact_spread(self, call: &Expr, name: &str, value: Expr) -> Result<Expr> {
+        let of = |name: &str, value: &Expr| self.sibling(call, name, vec![value.clone()]);
+        let is_distinct = matches!(call, Expr::AggregateFunction(own) if own.params.distinct);
+        let (is_whole, is_deviation) = (value.get_type(self.schema)?.is_integer(), name.starts_with("stddev"));
+        // The shards compute the deviation of a field. And two distinct values may have one square.
+        let (routine, first, second) = if is_whole && (is_distinct || is_deviation && value.try_as_col().is_some()) {
+            ("_spread_of_integers", of(name, &value)?, of("avg", &value)?)
+        } else if is_distinct {
+            return Err(unsupported(format!("{name} of DISTINCT numeric values is not supported: use a subquery")));
+        } else {
+            let exact = self.coerce(value.clone(), Numeric)?;
+            let square = self.binary(exact.clone(), Operator::Multiply, exact.clone())?;
+            ("_spread", of(NUMERIC_SUM, &exact)?, of(NUMERIC_SUM, &square)?)
+        };
+        let counted = if is_whole { value } else { self.finished("_skip_nan", &[value])? };
+        self.finished(
+            routine,
+            &[first, second, of("count", &counted)?, lit(!name.ends_with("_pop")), lit(is_deviation)],
+        )
+    }
+
+    /// The shards have no variance for values with an infinity, and PostgreSQL has NaN.
+    fn spread_of_floats(self, call: &Expr, name: &str, args: Vec<Expr>) -> Result<Expr> {
+        let of = |name: &str| self.sibling(call, name, args.clone());
+        let has_enough = of("count")?.gt(lit(i64::from(!name.ends_with("_pop"))));
+        let has_infinity = abs(of("avg")?).gt(lit(f64::MAX));
+        when(has_enough.and(has_infinity), lit(f64::NAN))
+            .otherwise(self.finished("_no_overflow", &[of(name)?, of("avg")?])?)
+    }
+
+    /// Calls the routine that makes a result of some aggregates.
+    fn finished(self, routine: &str, parts: &[Expr]) -> Result<Expr> {
+        self.routine(routine, parts)?.ok_or_else(|| self.no_function(routine, parts))
     }
 
     /// Resolves a function that takes the arrays of `array_agg`. Returns `None` for any other.

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use datafusion::config::ConfigOptions;
+use datafusion::functions_nested::expr_fn::{array_replace_all, make_array};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_with_udf};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator, ScalarUDF, lit, when};
 
 use super::casts::constant_of;
-use super::{Scope, WITH_MODIFIERS};
+use super::{BLANK_PADDED, ONE_BYTE, Scope, WITH_EACH, WITH_MODIFIERS};
 use crate::calendar::Calendar;
 use crate::error::invalid;
-use crate::routines::Overload;
 use crate::routines::casts::type_name;
 use crate::routines::kernel::KernelCall;
+use crate::routines::{Overload, modifiers};
 use crate::value_type::NUMERIC;
 use crate::value_type::ValueType::{self, *};
 
@@ -29,7 +30,10 @@ impl Scope<'_> {
         let (types, is_postgres) = (self.types_of(&args)?, self.resolver.is_postgres);
         match (name, &types[..]) {
             ("pg_typeof", [_]) => return Ok(lit(self.type_names(&args).remove(0))),
-            (WITH_MODIFIERS, [_, _, _]) => return self.with_modifiers(args),
+            (WITH_MODIFIERS, [_, _, _]) => return self.narrowed(name, modifiers::with_modifiers, args),
+            (BLANK_PADDED, [_, _]) => return self.narrowed(name, modifiers::blank_padded, args),
+            (ONE_BYTE, [_, _]) => return self.one_byte(args),
+            (WITH_EACH, [_, _, _, _]) => return self.compare_with_each(args),
             ("greatest" | "least", _) if ValueType::common(&types) == Some(Interval) => {
                 return self.extreme_interval(args, name == "greatest");
             }
@@ -43,7 +47,10 @@ impl Scope<'_> {
                     .collect::<Result<_>>()?;
             }
             ("array_to_string", [Other, ..]) if is_postgres => {
-                args[0] = self.cast(args[0].clone(), &DataType::new_list(DataType::Utf8, true))?;
+                let texts = self.cast(args[0].clone(), &DataType::new_list(DataType::Utf8, true))?;
+                let has_flags = matches!(args[0].get_type(self.schema)?, DataType::List(item) if *item.data_type() == DataType::Boolean);
+                let shorten = |texts, word: &str| array_replace_all(texts, lit(word), lit(&word[..1]));
+                args[0] = if has_flags { shorten(shorten(texts, "true"), "false") } else { texts };
             }
             ("generate_series", [_, _]) if is_postgres && !types.iter().any(|one| one.is_temporal()) => {
                 args.push(lit(1_i32))
@@ -220,7 +227,7 @@ impl Scope<'_> {
     /// DataFusion would compare the months first, then the days.
     fn extreme_interval(self, values: Vec<Expr>, is_greatest: bool) -> Result<Expr> {
         let values = values.into_iter().map(|one| self.coerce(one, Interval)).collect::<Result<Vec<_>>>()?;
-        let list = datafusion::functions_nested::expr_fn::make_array(values);
+        let list = make_array(values);
         Ok(self.of_collected("_first_in_order", &[list, lit(is_greatest)])?.unwrap_or_default())
     }
 }

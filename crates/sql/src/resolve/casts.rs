@@ -4,13 +4,14 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable, cast, lit};
 
-use super::{Scope, WITH_MODIFIERS};
+use super::{ONE_BYTE, Scope};
 use crate::calendar::Calendar;
 use crate::error::invalid;
 use crate::numeric::Numeric;
 use crate::output::cell::{Cell, plain_array};
 use crate::routines::casts::{self, can_convert, no_cast, type_name};
-use crate::routines::kernel::{Datum, KernelCall};
+use crate::routines::kernel::{Datum, Kernel, KernelCall};
+use crate::routines::modifiers;
 use crate::value_type::{NUMERIC, ValueType};
 
 /// Begins the name of each cast that is not DataFusion's.
@@ -83,6 +84,12 @@ impl Scope<'_> {
     /// Gives the branches of `CASE` and the like their common type, if they have one.
     pub(super) fn unify(self, values: Vec<Expr>) -> Result<Vec<Expr>> {
         let values = self.adopt_all(values)?;
+        if let Some(array) = values.iter().find(|one| self.resolver.is_postgres && self.is_list(one)) {
+            let to = array.get_type(self.schema)?;
+            let typed =
+                |one: Expr| if self.type_of(&one)? == ValueType::Unknown { self.cast(one, &to) } else { Ok(one) };
+            return values.into_iter().map(typed).collect();
+        }
         match ValueType::common(&self.types_of(&values)?).filter(|_| self.resolver.is_postgres) {
             Some(common) => values.into_iter().map(|value| self.coerce(value, common)).collect(),
             None => Ok(values),
@@ -107,18 +114,31 @@ impl Scope<'_> {
         let from = self.type_of(&value)?;
         let is_ours = matches!(own, ValueType::Interval | ValueType::Json) && !from.is_number()
             || (from, own) == (ValueType::Instant, ValueType::Timestamp)
+            || to.is_floating() && self.resolver.checks_floats()
             || matches!(value, Expr::Placeholder(_));
         if self.resolver.is_postgres || is_ours { self.cast(value, to) } else { Ok(cast(value, to.clone())) }
     }
 
-    /// Resolves a call of [`WITH_MODIFIERS`].
-    pub(super) fn with_modifiers(self, mut args: Vec<Expr>) -> Result<Expr> {
+    /// Fits the first argument to a type with the modifiers that follow it.
+    pub(super) fn narrowed(self, name: &str, kernel: Kernel, mut args: Vec<Expr>) -> Result<Expr> {
         let data_type = args[0].get_type(self.schema)?;
         for modifier in &mut args[1..] {
             *modifier = self.coerce(std::mem::take(modifier), ValueType::Int4)?;
         }
         let calendar = self.calendar_of(&data_type)?;
-        Ok(KernelCall::new(WITH_MODIFIERS, casts::with_modifiers, data_type, calendar).with(args))
+        Ok(KernelCall::new(name, kernel, data_type, calendar).with(args))
+    }
+
+    /// Resolves a call of [`ONE_BYTE`]. Integers are codes, and all else is text.
+    pub(super) fn one_byte(self, mut args: Vec<Expr>) -> Result<Expr> {
+        let (value, is_array) = (args.remove(0), constant_of(&args[0]).is_some_and(|flag| flag.to_string() == "1"));
+        let to = if is_array { DataType::new_list(DataType::Utf8, true) } else { DataType::Utf8 };
+        let value = match value.get_type(self.schema)? {
+            DataType::List(item) if is_array && item.data_type().is_integer() => value,
+            own if !is_array && own.is_integer() => value,
+            _ => self.cast(value, &to)?,
+        };
+        Ok(KernelCall::new(ONE_BYTE, modifiers::one_byte, to, self.resolver.calendar.clone()).with(vec![value]))
     }
 
     /// Casts a value that is stored in a column. Unlike DataFusion, it takes no number for a time.

@@ -100,6 +100,15 @@ impl Scope<'_> {
         self.routine(&operator.to_string(), &operands)
     }
 
+    pub(super) fn positive(self, value: Expr) -> Result<Expr> {
+        let value = self.adopt(value)?;
+        match self.type_of(&value)? {
+            Unknown => self.coerce(value, Float8),
+            own if own.is_number() || own.is_temporal() => Ok(value),
+            _ => Err(invalid("42883", format!("operator does not exist: + {}", self.type_names(&[value])[0]))),
+        }
+    }
+
     pub(super) fn negative(self, value: Expr) -> Result<Expr> {
         let value = self.adopt(value)?;
         match self.type_of(&value)? {

@@ -11,6 +11,7 @@ use super::casts::table_id;
 use super::{aggregates, empty, is_null, last_name, template, text, text_of, time_calls, unnamed};
 use crate::catalog::{Catalog, IDS_PER_SCHEMA};
 use crate::error::{invalid, unsupported};
+use crate::resolve::WITH_MODIFIERS;
 use crate::system_tables::OWNER;
 
 /// Names of functions, and the expression that each stands for.
@@ -22,8 +23,8 @@ pub(crate) const MACROS: &[(&[&str], &str)] = &[
     (&["ceiling"], "ceil($1)"),
     (&["log10"], "log($1)"),
     (&["mod"], "(($1) % ($2))"),
-    (&["array_upper"], "CAST(array_length($1, $2) AS BIGINT)"),
-    (&["array_lower"], "1"),
+    (&["array_upper"], "nullif(CAST(array_length($1, $2) AS INTEGER), 0)"),
+    (&["array_lower"], "CASE WHEN array_length($1, $2) > 0 THEN 1 END"),
     (&["pg_backend_pid", "txid_current"], "0"),
     (&["pg_is_in_recovery", "pg_is_other_temp_schema", "pg_relation_is_publishable"], "false"),
     (&["pg_my_temp_schema"], "0"),
@@ -53,7 +54,7 @@ pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<E
         call.name.0.remove(0);
     }
     if let FunctionArguments::Subquery(query) = &call.args {
-        return (name == "array").then(|| array_of(query)).transpose();
+        return (name == "array").then(|| template("coalesce($1, ARRAY[])", &[array_of(query)?])).transpose();
     }
     if let Some(collected) = aggregates::rewrite(&name, call, catalog.is_postgres)? {
         return Ok(Some(collected));
@@ -74,6 +75,11 @@ pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<E
         ("array_length", _) if catalog.is_postgres => {
             return template("nullif(CAST($1 AS INTEGER), 0)", &[Expr::Function(call.clone())]).map(Some);
         }
+        ("array_dims" | "array_ndims", [_]) if catalog.is_postgres => {
+            let result = if name == "array_dims" { "'[1:' || CAST(array_length($1) AS text) || ']'" } else { "1" };
+            let sql = format!("CASE WHEN array_length($1) > 0 THEN {result} END");
+            return template(&sql, &unnamed(arguments)).map(Some);
+        }
         ("array_remove", [_, _]) if catalog.is_postgres => {
             let values = unnamed(arguments);
             // DataFusion's result is NULL if the element is. The last form doubles with each call that is nested in it.
@@ -87,10 +93,12 @@ pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<E
             return template(sql, &values).map(Some);
         }
         ("array_replace", [_, _, _]) if catalog.is_postgres => call.name = vec![Ident::new("array_replace_all")].into(),
-        ("regexp_like" | "regexp_count", [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern))])
-            if catalog.is_postgres =>
-        {
-            super::match_newlines(pattern)?;
+        ("regexp_like", [_, FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern))]) if catalog.is_postgres => {
+            super::translate_pattern(pattern)?;
+        }
+        ("current_timestamp" | "localtimestamp" | "localtime", [_]) => {
+            let now = MACROS.iter().find(|(names, _)| names.contains(&&*name)).map_or("now()", |(_, now)| *now);
+            return template(&format!("{WITH_MODIFIERS}({now}, $1, 0)"), &unnamed(arguments)).map(Some);
         }
         // The resolver takes each constant text for one whose type is still open.
         (
@@ -186,7 +194,7 @@ pub(super) fn constant(name: &str, arguments: &[Expr], catalog: &Catalog) -> Res
     }))
 }
 
-/// Returns the expression for `ARRAY(query)`.
+/// Returns the rows of a query as an array, which may be NULL if there are none.
 pub(super) fn array_of(query: &ast::Query) -> Result<Expr> {
     if empty::is_empty(query) {
         return template("CAST(ARRAY[] AS TEXT[])", &[]);

@@ -4,16 +4,29 @@ use datafusion::common::{Result, TableReference};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, Statement, TimezoneInfo, Value,
 };
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
 
 use super::names::name_of;
 use super::{last_name, listed_items, template, text, text_of};
 use crate::catalog::Catalog;
-use crate::error::{invalid, unsupported};
+use crate::error::{invalid, syntax, unsupported};
 use crate::postgres_types::{ELEMENT_TYPES, PostgresType};
-use crate::resolve::WITH_MODIFIERS;
+use crate::resolve::{BLANK_PADDED, ONE_BYTE, WITH_MODIFIERS};
 use crate::system_tables::SYSTEM_TABLE_ID;
 use crate::table::place_of;
 use crate::walk::{WalkStep, try_walk};
+
+/// The names in `pg_type` that the parser knows as keywords.
+const KEYWORD_TYPES: &str = "bool bytea date float4 float8 int2 int4 int8 interval json jsonb numeric time timestamp timestamptz timetz varchar";
+
+/// A type that is held in a wider one, such as `varchar(3)`.
+struct NarrowType {
+    /// `None` if the value is fitted as it is.
+    holder: Option<DataType>,
+    /// The expression that fits `$1` to the type.
+    fitting: String,
+}
 
 /// DataFusion names an expression without its casts, so `avg(v)` and `avg(v::int)` would be one column. This puts each
 /// cast into calls that do nothing, as many as tell it from the casts to other types.
@@ -42,9 +55,14 @@ pub(super) fn cast(mut value: Expr, mut data_type: DataType, catalog: &Catalog) 
 
 /// Returns what replaces a cast, if anything does. May also change its type in place.
 pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Catalog) -> Result<Option<Expr>> {
-    if let Some((plain, size, scale)) = split_modifiers(data_type).filter(|_| catalog.is_postgres) {
-        let value = cast(value.clone(), plain, catalog)?;
-        return template(&format!("{WITH_MODIFIERS}($1, {size}, {scale})"), &[value]).map(Some);
+    spell_as_keyword(data_type)?;
+    if let Some(narrow) = NarrowType::of(data_type, text_of(value).is_some(), catalog.is_postgres) {
+        let value = narrow.holder.map_or_else(|| Ok(value.clone()), |holder| cast(value.clone(), holder, catalog))?;
+        return template(&narrow.fitting, &[value]).map(Some);
+    }
+    // `"char"` is held as text, but its integer is its code.
+    if matches!(data_type, DataType::Int(_) | DataType::Integer(_) | DataType::Int4(_)) && name_of(value) == ONE_BYTE {
+        return template("ascii($1)", std::slice::from_ref(value)).map(Some);
     }
     let name = match data_type {
         DataType::Regclass => "regclass".to_owned(),
@@ -62,6 +80,13 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         }
         DataType::Time(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
             return Err(unsupported("time with time zone is not supported: use timestamptz"));
+        }
+        DataType::Bytea
+            if let Some(escaped) = text_of(value).filter(|own| catalog.is_postgres && own.contains('\\')) =>
+        {
+            let digits =
+                escaped.strip_prefix("\\x").ok_or_else(|| unsupported(r"bytea takes no escapes: write \x and hex"))?;
+            return template("decode($1, 'hex')", &[text(digits)]).map(Some);
         }
         DataType::Character(_) => "text".to_owned(),
         // Only nanoseconds can be compared with the column `time` in the shards.
@@ -84,45 +109,75 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         }
         ("regtype", None) if name_of(value) == "pg_typeof" => DataType::Text,
         ("regtype", None) => return template("format_type($1, NULL)", std::slice::from_ref(value)).map(Some),
-        ("oid" | "regclass" | "regnamespace" | "regrole" | "int8", _) => DataType::BigInt(None),
-        ("text" | "name" | "char" | "bpchar" | "varchar" | "regproc" | "unknown", _) => DataType::Text,
-        ("int2", _) => DataType::SmallInt(None),
-        ("int4", _) => DataType::Int(None),
+        ("oid" | "regclass" | "regnamespace" | "regrole", _) => DataType::BigInt(None),
+        ("text" | "name" | "char" | "bpchar" | "regproc" | "unknown", _) => DataType::Text,
         ("float8", _) => DataType::DoublePrecision,
-        ("bool", _) => DataType::Boolean,
-        ("timestamptz", _) => DataType::Timestamp(None, TimezoneInfo::Tz),
         _ => return Ok(None),
     };
     Ok(None)
 }
 
-/// Splits a type such as `numeric(5, 2)[]` into the type without modifiers, its length or precision, and its scale.
-fn split_modifiers(data_type: &DataType) -> Option<(DataType, u64, i64)> {
-    Some(match data_type {
-        DataType::Array(ArrayElemTypeDef::SquareBracket(item, length)) => {
-            let (item, size, scale) = split_modifiers(item)?;
-            (DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(item), *length)), size, scale)
+/// Turns `pg_catalog.timestamptz(0)` or `"numeric"(5)` into the type that it is without its schema and quotes.
+fn spell_as_keyword(data_type: &mut DataType) -> Result<()> {
+    match data_type {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(item, _) | ArrayElemTypeDef::Qualified(item, _)) => {
+            spell_as_keyword(item)?;
+            *data_type = DataType::Array(ArrayElemTypeDef::SquareBracket(item.clone(), None));
         }
-        DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) => match *digits {
-            ExactNumberInfo::None => return None,
-            ExactNumberInfo::Precision(all) => (DataType::Numeric(ExactNumberInfo::None), all, 0),
-            ExactNumberInfo::PrecisionAndScale(all, scale) => (DataType::Numeric(ExactNumberInfo::None), all, scale),
-        },
-        DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::CharacterVarying(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::CharVarying(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::Character(Some(CharacterLength::IntegerLength { length, .. }))
-        | DataType::Char(Some(CharacterLength::IntegerLength { length, .. })) => (DataType::Text, *length, 0),
-        DataType::Character(None) | DataType::Char(None) => (DataType::Text, 1, 0),
-        DataType::Custom(name, modifiers) => match (&*last_name(name), &modifiers[..]) {
-            ("char", []) => (DataType::Text, 1, 0),
-            ("varchar" | "bpchar", [length]) => (DataType::Text, length.parse().ok()?, 0),
-            _ => return None,
-        },
-        // `rewrite` keeps the nanoseconds of `timestamp(6)`.
-        DataType::Timestamp(Some(digits), zone) if *digits != 6 => (DataType::Timestamp(None, *zone), *digits, 0),
-        _ => return None,
-    })
+        DataType::Custom(name, modifiers) if KEYWORD_TYPES.split(' ').any(|known| known == last_name(name)) => {
+            let modifiers = if modifiers.is_empty() { String::new() } else { format!("({})", modifiers.join(", ")) };
+            let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(&(last_name(name) + &modifiers));
+            *data_type = parser.and_then(|mut parser| parser.parse_data_type()).map_err(syntax)?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+impl NarrowType {
+    /// Clients of InfluxDB 3 keep its decimals and units of time, and `char` is any text to them.
+    fn of(data_type: &DataType, is_constant: bool, is_postgres: bool) -> Option<Self> {
+        let held = |holder, fitting| Some(Self { holder: Some(holder), fitting });
+        let limited = |holder, size: u64, scale: i64| held(holder, format!("{WITH_MODIFIERS}($1, {size}, {scale})"));
+        let padded = |length: u64| held(DataType::Text, format!("{BLANK_PADDED}($1, {length})"));
+        let is_byte = |own: &DataType| matches!(own, DataType::Custom(name, _) if last_name(name) == "char");
+        match data_type {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) if is_byte(item) => {
+                Some(Self { holder: None, fitting: format!("{ONE_BYTE}($1, 1)") })
+            }
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) if **item != DataType::JSONB => {
+                let Self { holder, fitting } = Self::of(item, is_constant, is_postgres)?;
+                held(DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(holder?), None)), fitting)
+            }
+            own if is_byte(own) => Some(Self { holder: None, fitting: format!("{ONE_BYTE}($1, 0)") }),
+            DataType::JSONB => held(DataType::JSON, "_jsonb($1)".to_owned()),
+            DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
+            | DataType::CharacterVarying(Some(CharacterLength::IntegerLength { length, .. }))
+            | DataType::CharVarying(Some(CharacterLength::IntegerLength { length, .. })) => {
+                limited(DataType::Text, *length, 0)
+            }
+            DataType::Character(Some(CharacterLength::IntegerLength { length, .. }))
+            | DataType::Char(Some(CharacterLength::IntegerLength { length, .. })) => padded(*length),
+            DataType::Custom(name, modifiers) if last_name(name) == "bpchar" => {
+                padded(modifiers.first().map_or(Some(0), |length| length.parse().ok())?)
+            }
+            _ if !is_postgres => None,
+            DataType::Character(None) | DataType::Char(None) => padded(1),
+            DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) => match *digits {
+                ExactNumberInfo::None => None,
+                ExactNumberInfo::Precision(all) => limited(DataType::Numeric(ExactNumberInfo::None), all, 0),
+                ExactNumberInfo::PrecisionAndScale(all, scale) => {
+                    limited(DataType::Numeric(ExactNumberInfo::None), all, scale)
+                }
+            },
+            // A stored time is shown with six digits anyway, and `rewrite` keeps the others for the shards.
+            DataType::Timestamp(Some(digits), zone) if *digits != 6 || is_constant => {
+                limited(DataType::Timestamp(None, *zone), *digits, 0)
+            }
+            DataType::Time(Some(digits), zone) => limited(DataType::Time(None, *zone), *digits, 0),
+            _ => None,
+        }
+    }
 }
 
 /// A column of the type `regproc` has the name of a function, so it is compared with that of `pg_proc`, or with `-`.

@@ -8,9 +8,10 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{call, folded, last_name, select_all_from, subquery_of, template, text, unnamed};
+use crate::functions::finite::overflow;
 use crate::planner::Planner;
 use crate::resolve::relations::COMBINED;
-use crate::resolve::{NEGATIVE, TYPED};
+use crate::resolve::{NEGATIVE, POSITIVE, TYPED};
 use crate::walk::{WalkStep, try_walk, walk};
 
 /// DataFusion reads up to so many digits as a decimal.
@@ -44,6 +45,13 @@ pub(crate) fn mark(statement: &mut Statement, planner: &Planner) -> Result<()> {
                 {
                     *expression = template("CAST($1 AS numeric)", &[text(digits)])?;
                 }
+                Expr::Value(value)
+                    if let Value::Number(digits, _) = &value.value
+                        && planner.resolver.checks_floats()
+                        && digits.parse().is_ok_and(f64::is_infinite) =>
+                {
+                    return Err(overflow());
+                }
                 _ => {}
             },
             WalkStep::AfterExpression(Expr::UnaryOp { op: UnaryOperator::Minus, expr }) if is_number(expr) => {}
@@ -54,6 +62,9 @@ pub(crate) fn mark(statement: &mut Statement, planner: &Planner) -> Result<()> {
                 Expr::AnyOp { right, .. } | Expr::AllOp { right, .. } => {
                     unwrap_subquery(right);
                     wrap(expression, TYPED);
+                }
+                Expr::UnaryOp { op: UnaryOperator::Plus, expr } => {
+                    *expression = call(POSITIVE, vec![std::mem::replace(expr, text(""))]);
                 }
                 _ if lacks_hook(expression, planner) => wrap(expression, TYPED),
                 _ => {}

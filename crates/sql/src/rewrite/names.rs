@@ -112,6 +112,7 @@ pub(super) fn name_of(expression: &Expr) -> String {
         Expr::Substring { shorthand: true, .. } => "substr",
         Expr::Substring { .. } => "substring",
         Expr::Trim { .. } => "btrim",
+        Expr::Overlay { .. } => "overlay",
         Expr::Position { .. } => "position",
         _ => UNNAMED,
     };

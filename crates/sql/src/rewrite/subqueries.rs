@@ -89,13 +89,10 @@ pub(super) fn compare_with_each(expression: &mut Expr) -> Result<()> {
             Expr::InSubquery { expr: left.clone(), subquery: query.clone(), negated: !is_any }
         }
         _ => {
-            // DataFusion's `ANY` is false where it should be NULL, so one NULL in the list is looked for here.
-            let (word, not) = if is_any { ("ANY", "") } else { ("ALL", "NOT") };
+            let word = if is_any { "ANY" } else { "ALL" };
             let sql = format!(
-                "(CASE WHEN $2 IS NULL THEN {empty} \
-                 WHEN {not} (($1) {compare_op} {word}(array_distinct($2))) THEN {is_any} \
-                 WHEN ($1) IS NOT NULL AND array_position($2, NULL) IS NULL THEN {empty} END)",
-                empty = !is_any
+                "(CASE WHEN $2 IS NULL THEN {} ELSE ($1) {compare_op} {word}(array_distinct($2)) END)",
+                !is_any
             );
             template(&sql, &[(**left).clone(), list])?
         }
@@ -109,6 +106,7 @@ pub(super) fn aggregate_correlated(query: &mut Query, functions: &Functions) -> 
     if !is_correlated(query) {
         return Ok(None);
     }
+    let read = tables_read(query);
     let SetExpr::Select(select) = &mut *query.body else { return Ok(None) };
     let [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] = &mut select.projection[..]
     else {
@@ -120,7 +118,14 @@ pub(super) fn aggregate_correlated(query: &mut Query, functions: &Functions) -> 
     });
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
     let is_plain = !summarizes && !is_grouped && select.having.is_none() && select.distinct.is_none();
-    if !is_plain || select.from.is_empty() {
+    // An aggregate without a column of this query would belong to the outer one.
+    let is_own = |one: &Expr| match one {
+        Expr::CompoundIdentifier(parts) => parts.iter().rev().nth(1).is_some_and(|table| read.contains(&folded(table))),
+        other => matches!(other, Expr::Identifier(_)),
+    };
+    let is_outer =
+        !has_expression(value, is_own) && has_expression(value, |one| matches!(one, Expr::CompoundIdentifier(_)));
+    if !is_plain || is_outer || select.from.is_empty() {
         return Ok(None);
     }
     let (aggregate, around) = match query.limit_clause.as_ref().map(ToString::to_string).as_deref().map(str::trim) {
@@ -151,16 +156,23 @@ fn first_value(value: &Expr, order: Option<&OrderBy>) -> Result<Expr> {
 
 /// True if a column has the name of a table before it that the query does not read.
 fn is_correlated(query: &mut Query) -> bool {
-    let mut read = BTreeSet::new();
-    let mut used = BTreeSet::new();
-    walk(query, |step| match step {
-        WalkStep::AfterTable(table) => read.extend(table_name(table)),
-        WalkStep::BeforeExpression(Expr::CompoundIdentifier(parts)) => {
-            used.extend(parts.iter().rev().nth(1).map(folded));
+    let read = tables_read(query);
+    has_expression(query, |one| match one {
+        Expr::CompoundIdentifier(parts) => {
+            parts.iter().rev().nth(1).is_some_and(|table| !read.contains(&folded(table)))
         }
-        _ => {}
+        _ => false,
+    })
+}
+
+fn tables_read(query: &mut Query) -> BTreeSet<String> {
+    let mut read = BTreeSet::new();
+    walk(query, |step| {
+        if let WalkStep::AfterTable(table) = step {
+            read.extend(table_name(table));
+        }
     });
-    !used.is_subset(&read)
+    read
 }
 
 /// Returns the name by which columns refer to a table.

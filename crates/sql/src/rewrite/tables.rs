@@ -1,9 +1,9 @@
-//! Functions in `FROM`.
+//! Functions in `FROM`, and the names and the order of its tables.
 
 use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, Ident, Join, JoinConstraint, JoinOperator, Select, SelectItem, SetExpr,
-    TableAlias, TableAliasColumnDef, TableFactor,
+    Expr, FunctionArg, FunctionArgExpr, Ident, Join, JoinConstraint, JoinOperator, Select, SelectItem,
+    SelectItemQualifiedWildcardKind, SetExpr, TableAlias, TableAliasColumnDef, TableFactor,
 };
 
 use super::{last_name, rewritten, template};
@@ -32,6 +32,23 @@ pub(super) fn chain_laterals(select: &mut Select) {
             first.joins.append(&mut table.joins);
         }
         select.from.truncate(1);
+    }
+}
+
+/// Turns `room.*` into `public.room.*` if the table is named so. DataFusion takes only the whole name there.
+pub(super) fn qualify_wildcards(select: &mut Select) {
+    let tables =
+        select.from.iter().flat_map(|from| from.joins.iter().map(|join| &join.relation).chain([&from.relation]));
+    for table in tables {
+        let TableFactor::Table { name, alias: None, args: None, .. } = table else { continue };
+        for item in &mut select.projection {
+            if let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(short), _) = item
+                && short.0.len() == 1
+                && last_name(short) == last_name(name)
+            {
+                short.clone_from(name);
+            }
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use crate::calendar::fields::TimeField;
 use crate::calendar::interval::read_interval;
 use crate::calendar::{Interval, time_zone};
 use crate::error::{invalid, unsupported};
+use crate::functions::BEFORE_VALUES;
 use crate::resolve::TYPED;
 
 /// The parameters of `make_interval`.
@@ -33,22 +34,36 @@ pub(super) fn rewrite(name: &str, arguments: &mut Vec<FunctionArg>) -> Result<Op
             return Ok(Some(call(name, values)));
         }
         ("time_bucket" | "time_bucket_gapfill", _) => remove_names(arguments),
-        ("locf", [_, _, ..]) => {
-            let (named, mut values) = (take_named(arguments), unnamed(arguments));
-            for (name, value) in named {
-                match (&*name, value) {
-                    ("prev", FunctionArgExpr::Expr(value)) => values.push(value),
-                    // Every NULL counts as missing.
-                    ("treat_null_as_missing", value) if value.to_string().eq_ignore_ascii_case("true") => {}
-                    _ => return Err(unsupported("locf takes a value and prev, and replaces every NULL")),
-                }
-            }
-            return template(if values.len() > 1 { "coalesce(locf($1), $2)" } else { "locf($1)" }, &values).map(Some);
-        }
+        ("locf" | "interpolate", [_, _, ..]) => return fill_call(name, arguments).map(Some),
         ("tz", [_] | [_, _]) => return in_zone(&unnamed(arguments)).map(Some),
         _ => {}
     }
     Ok(None)
+}
+
+/// Rewrites `locf` or `interpolate` into calls that take only a value, and perhaps `treat_null_as_missing`.
+fn fill_call(name: &str, arguments: &mut Vec<FunctionArg>) -> Result<Expr> {
+    let wrong =
+        || unsupported("locf takes a value, prev and treat_null_as_missing, and interpolate takes no prev or next");
+    let (named, mut given) = (take_named(arguments), unnamed(arguments).into_iter());
+    let (mut values, mut previous, mut skips_null) =
+        (vec![given.next().ok_or_else(wrong)?], given.next(), given.next());
+    for (name, value) in named {
+        match (&*name, value) {
+            ("prev", FunctionArgExpr::Expr(value)) => previous = Some(value),
+            ("treat_null_as_missing", FunctionArgExpr::Expr(value)) => skips_null = Some(value),
+            _ => return Err(wrong()),
+        }
+    }
+    values.extend(skips_null);
+    match previous.filter(|previous| !matches!(previous, Expr::Value(own) if own.value == Value::Null)) {
+        None => Ok(call(name, values)),
+        Some(_) if name != "locf" => Err(wrong()),
+        Some(previous) => {
+            let parts = [call(BEFORE_VALUES, values.clone()), previous, call(name, values)];
+            template("coalesce($3, CASE WHEN $1 THEN $2 END)", &parts)
+        }
+    }
 }
 
 /// In InfluxDB 3, `AT TIME ZONE` gives an instant that is shown in the zone, and an offset counts east.

@@ -1,6 +1,5 @@
 //! Converts a value as PostgreSQL's casts do. Text is read as that of a constant, a parameter or `COPY`.
 
-use bigdecimal::RoundingMode;
 use datafusion::arrow::array::Array;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DataFusionError, Result};
@@ -35,32 +34,6 @@ pub(crate) fn can_convert(from: &DataType, to: &DataType) -> bool {
 /// The kernel of every cast.
 pub(crate) fn cast(value: &Arguments<'_>) -> Result<Datum> {
     convert(&value.cell(0), value.data_type(0), &value.call.result, &value.call.calendar)
-}
-
-/// Applies the modifiers of a type, as in `varchar(3)` or `numeric(5, 2)`, to a value or to each item of an array.
-pub(crate) fn with_modifiers(all: &Arguments<'_>) -> Result<Datum> {
-    fit(cast(all)?, all.int(1), all.int(2))
-}
-
-/// `size` is the length of a text, the precision of a number, or the digits of a time's fraction.
-fn fit(value: Datum, size: i64, scale: i64) -> Result<Datum> {
-    Ok(match value {
-        Datum::List(items) => Datum::List(items.into_iter().map(|one| fit(one, size, scale)).collect::<Result<_>>()?),
-        Datum::Text(text) => Datum::Text(text.chars().take(size as usize).collect()),
-        Datum::Numeric(number) => {
-            let rounded = number.rounded(scale, RoundingMode::HalfUp)?;
-            let excess = rounded.rounded(scale - size, RoundingMode::Down)?.to_float();
-            if excess != 0.0 && !excess.is_nan() {
-                return Err(invalid("22003", format!("{rounded} is out of range for type numeric({size}, {scale})")));
-            }
-            Datum::Numeric(rounded)
-        }
-        Datum::Int(nanos) if !nanos.try_into().is_ok_and(is_infinite) => {
-            let unit = 10_i128.pow(9 - size.clamp(0, 9) as u32);
-            Datum::Int((nanos + unit / 2).div_euclid(unit) * unit)
-        }
-        other => other,
-    })
 }
 
 /// `calendar` has the zone of an instant that is converted, and otherwise that of the session.
@@ -130,8 +103,9 @@ fn infinite(is_late: bool, to: ValueType) -> Datum {
     }
 }
 
-fn float(value: f64, to: &DataType) -> Result<Datum> {
-    match *to == DataType::Float32 && value.is_finite() && (value as f32).is_infinite() {
+pub(crate) fn float(value: f64, to: &DataType) -> Result<Datum> {
+    let narrow = value as f32;
+    match *to == DataType::Float32 && value.is_finite() && value != 0.0 && (narrow.is_infinite() || narrow == 0.0) {
         true => Err(invalid("22003", format!("{value:e} is out of range for type real"))),
         false => Ok(Datum::Float(value)),
     }
@@ -143,7 +117,12 @@ pub(crate) fn read(text: &str, to: &DataType, calendar: &Calendar) -> Result<Dat
     Ok(match ValueType::of(to) {
         _ if to.is_integer() => Datum::Int(text.trim().parse().map_err(|_| wrong())?),
         Numeric => Datum::Numeric(Numeric::read(text)?),
-        Float4 | Float8 => float(text.trim().parse().map_err(|_| wrong())?, to)?,
+        Float4 | Float8 => match text.trim().parse::<f64>().map_err(|_| wrong())? {
+            value if value.is_infinite() && text.contains(|one: char| one.is_ascii_digit()) => {
+                return Err(invalid("22003", format!("{text} is out of range for type {}", type_name(to))));
+            }
+            value => float(value, to)?,
+        },
         Bool => {
             let word = text.trim().to_ascii_lowercase();
             let begins =

@@ -14,8 +14,8 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use regex::Regex;
 
+use super::patterns::CompiledPattern;
 use crate::calendar::{Calendar, Interval, is_infinite, out_of_range, start_of_day};
 use crate::error::invalid;
 use crate::numeric::Numeric;
@@ -46,7 +46,7 @@ pub(crate) struct Arguments<'a> {
     arrays: &'a [ArrayRef],
     row: usize,
     /// The pattern that an earlier row has compiled, which is nearly always that of this row too.
-    pub(super) last_pattern: &'a RefCell<Option<Regex>>,
+    pub(super) last_pattern: &'a RefCell<Option<CompiledPattern>>,
 }
 
 /// A routine whose types are chosen.

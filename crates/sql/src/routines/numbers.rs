@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use super::Routine;
 use super::kernel::{Arguments, Datum};
+use super::modifiers::as_jsonb;
 use crate::error::invalid;
 use crate::numeric::Numeric;
 use crate::numeric::pattern::write_number;
@@ -18,9 +19,6 @@ const FLOAT: &str = "float8 -> float8";
 const WITH_SCALE: &str = "numeric -> numeric | numeric, integer -> numeric";
 const JSON_PART: [&str; 2] =
     ["json, text -> json | json, integer -> json", "json, text -> text | json, integer -> text"];
-
-/// Floats have up to so many digits that are certain.
-const FLOAT_DIGITS: usize = 15;
 
 pub(super) const ROUTINES: &[Routine] = &[
     ("+", BINARY, Some(|both| operate('+', both))),
@@ -42,16 +40,16 @@ pub(super) const ROUTINES: &[Routine] = &[
     ("ceil", FLOAT, None),
     ("ceil", UNARY, Some(|one| round(one, RoundingMode::Ceiling))),
     ("sqrt", FLOAT, None),
-    ("sqrt", UNARY, Some(|one| inexact(one, |[value, _]| value.sqrt()))),
+    ("sqrt", UNARY, Some(|one| one.numeric(0).sqrt().map(Datum::Numeric))),
     ("exp", FLOAT, None),
-    ("exp", UNARY, Some(|one| inexact(one, |[value, _]| value.exp()))),
+    ("exp", UNARY, Some(|one| one.numeric(0).exp().map(Datum::Numeric))),
     ("ln", FLOAT, None),
-    ("ln", UNARY, Some(|one| inexact(one, |[value, _]| value.ln()))),
+    ("ln", UNARY, Some(|one| one.numeric(0).ln().map(Datum::Numeric))),
     ("log", FLOAT, Some(|one| Ok(Datum::Float(one.float(0).log10())))),
-    ("log", UNARY, Some(|one| inexact(one, |[value, _]| value.log10()))),
-    ("log", BINARY, Some(|both| inexact(both, |[base, value]| value.log(base)))),
+    ("log", UNARY, Some(|one| one.numeric(0).log(&10.into()).map(Datum::Numeric))),
+    ("log", BINARY, Some(|both| both.numeric(1).log(&both.numeric(0)).map(Datum::Numeric))),
     ("power", "float8, float8 -> float8", None),
-    ("power", BINARY, Some(|both| inexact(both, |[base, exponent]| base.powf(exponent)))),
+    ("power", BINARY, Some(|both| both.numeric(0).power(&both.numeric(1)).map(Datum::Numeric))),
     (
         "scale",
         "numeric -> integer",
@@ -62,7 +60,10 @@ pub(super) const ROUTINES: &[Routine] = &[
     ("width_bucket", "numeric, numeric, numeric, integer -> integer", Some(numeric_bucket)),
     ("to_char", "numeric, text -> text", Some(numeric_to_char)),
     ("to_char", "float8, text -> text", Some(float_to_char)),
-    ("_mean", "float8, bigint -> numeric", Some(mean)),
+    ("to_hex", "integer -> text", Some(|one| Ok(Datum::Text(format!("{:x}", one.int(0) as i32))))),
+    ("to_hex", "bigint -> text", Some(|one| Ok(Datum::Text(format!("{:x}", one.int(0)))))),
+    ("_not_negative", "bigint -> bigint", Some(|one| Ok(Datum::Int(one.int(0).max(0).into())))),
+    ("_jsonb", "json -> json", Some(|one| as_jsonb(one.text(0)).map(Datum::Text))),
     ("->", JSON_PART[0], Some(|both| Ok(json_part(both).map_or(Datum::Null, |part| Datum::Text(part.into()))))),
     ("->>", JSON_PART[1], Some(json_text)),
 ];
@@ -87,11 +88,6 @@ fn round(all: &Arguments<'_>, mode: RoundingMode) -> Result<Datum> {
     all.numeric(0).rounded(if all.count() > 1 { all.int(1) } else { 0 }, mode).map(Datum::Numeric)
 }
 
-fn inexact(all: &Arguments<'_>, compute: fn([f64; 2]) -> f64) -> Result<Datum> {
-    let values = [0, all.count() - 1].map(|place| all.numeric(place).to_float());
-    Numeric::of_float(compute(values), FLOAT_DIGITS).map(Datum::Numeric)
-}
-
 fn numeric_to_char(both: &Arguments<'_>) -> Result<Datum> {
     write_number(&both.numeric(0), both.text(1), RoundingMode::HalfUp).map(Datum::Text)
 }
@@ -100,17 +96,6 @@ fn float_to_char(both: &Arguments<'_>) -> Result<Datum> {
     // The exact value of the float decides how a half is rounded.
     let exact = both.float(0).try_into().map_or(Ok(Numeric::Special(both.float(0))), Numeric::new)?;
     write_number(&exact, both.text(1), RoundingMode::HalfEven).map(Datum::Text)
-}
-
-/// Returns the exact mean of integers from that of the shards and their count. A sum that is too large to be recovered
-/// keeps the digits of a float.
-fn mean(both: &Arguments<'_>) -> Result<Datum> {
-    let sum = (both.float(0) * both.int(1) as f64).round();
-    match sum.abs() < (1_u64 << 51) as f64 {
-        true => Numeric::from(sum as i64).apply('/', &both.int(1).into()),
-        false => Numeric::read(&both.float(0).to_string()),
-    }
-    .map(Datum::Numeric)
 }
 
 /// Returns the bucket of a value outside the bounds, or else the one that `inside` computes.
