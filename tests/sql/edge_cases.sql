@@ -76,6 +76,9 @@ SELECT v @> v, v @> '{1}', v <@ '{1,2}', v @> '{}', v && v, v && '{NULL}', v = v
 SELECT array_lower(v, 1), array_upper(v, 1), array_length(v, 1), cardinality(v), v || 5, 5 || v, v || v, array_position(v, NULL) FROM (VALUES (1, ARRAY[1, NULL]), (2, '{}'), (3, NULL)) t (n, v) ORDER BY n
 SELECT ARRAY(SELECT k FROM a WHERE k > 99), ARRAY(SELECT k FROM a ORDER BY time DESC)
 SELECT ARRAY[ARRAY[1, 2], ARRAY[3, 4]] -- 0A000
+SELECT ARRAY[['a'], ['b']]::text[] -- 0A000
+SELECT array_position(v, 1.00), array_positions(v, 1), array_remove(v, 1.00), array_replace(v, 1, 7.5), array_position(v, NULL) FROM (VALUES (ARRAY[2, 1.0, NULL, 1.000])) t (v)
+SELECT * FROM unnest(ARRAY[1, 2])
 SELECT array_agg(ARRAY[k]) FROM a -- 0A000
 SELECT array_dims(v), array_ndims(v), v || '{2,3}', array_to_string(v::bool[], ',') FROM (VALUES (1, ARRAY[1, 0]), (2, '{}')) t (n, v) ORDER BY n
 

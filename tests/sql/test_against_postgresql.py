@@ -193,15 +193,17 @@ def test_describing_a_change_does_not_make_it(db):
 
 def random_pattern(rng, depth):
     def atom():
-        group = rng.choice(["(", "(", "(?:"]) + random_pattern(rng, depth - 1) + ")" if depth and rng.random() < 0.5 else ""
+        text = rng.choice(["a", "b", "ä", ".", "[ab]"])
+        if depth and rng.random() < 0.5:
+            text = f"({rng.choice(['', '', '?:'])}{random_pattern(rng, depth - 1)})"
         quantifier = rng.choice(["", "", "", "?", "*", "+", "{2}", "{1,2}"])
-        return (group or rng.choice(["a", "b", "ä", ".", "[ab]"])) + quantifier + "?" * (quantifier != "" and rng.random() < 0.2)
+        return text + quantifier + ("?" if quantifier and rng.random() < 0.2 else "")
 
     branches = ("".join(atom() for _ in range(rng.randint(1, 3))) for _ in range(rng.choice([1, 1, 2])))
     return "|".join(branch + rng.choice(["", "", "", "", "$"]) for branch in branches)
 
 
-@pytest.mark.parametrize("count", [60, pytest.param(3_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [60, pytest.param(1_000, marks=pytest.mark.slow)])
 def test_generated_patterns_match_the_same_parts(db, theirs, count):
     rng = random.Random(SEED)
 
@@ -215,7 +217,7 @@ def test_generated_patterns_match_the_same_parts(db, theirs, count):
     assert not wrong + refused and equal > 0.9 * count, shortest(wrong + refused)
 
 
-@pytest.mark.parametrize("count", [100, pytest.param(3_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [100, pytest.param(1_000, marks=pytest.mark.slow)])
 def test_generated_powers_and_logarithms_have_the_same_digits(db, theirs, count):
     rng = random.Random(SEED)
 

@@ -137,7 +137,9 @@ def test_only_the_gaps_of_influxdb_3_include_windows_with_null(db):
     assert filled("locf(avg(temp), treat_null_as_missing := true)") == filled("locf(avg(temp), NULL, true)") == carried
     assert filled("locf(avg(temp))", "date_bin_gapfill") == carried
     assert filled("locf(avg(temp), prev => (SELECT 7))") == [7, *kept[1:]]
-    assert filled("locf(avg(temp), 7, true)") == filled("locf(avg(temp), 7)", "date_bin_gapfill") == [7, 7, *carried[2:]]
+    assert (
+        filled("locf(avg(temp), 7, true)") == filled("locf(avg(temp), 7)", "date_bin_gapfill") == [7, 7, *carried[2:]]
+    )
     assert filled("interpolate(avg(temp))") == [None, None, 20, None, None, None, 40, 50, 60]
     line = [None, None, 20, 25, 30, 35, 40, 50, 60]
     assert filled("interpolate(avg(temp), treat_null_as_missing => true)") == line
@@ -268,7 +270,9 @@ def test_only_a_query_of_influxdb_3_gets_an_infinity_or_counts_from_the_end(db):
 
 def test_a_row_is_found_by_the_time_that_is_shown(db):
     db.connection.execute("INSERT INTO sensors (time, city, count) VALUES (now(), 'a', 1), ('now', 'b', 1)")
-    db.connection.execute("INSERT INTO sensors (time, city, count) VALUES (clock_timestamp(), 'c', 1), (DEFAULT, 'd', 1)")
+    db.connection.execute(
+        "INSERT INTO sensors (time, city, count) VALUES (clock_timestamp(), 'c', 1), (DEFAULT, 'd', 1)"
+    )
     with db.connection.cursor().copy("COPY sensors (city, count) FROM STDIN") as copy:
         copy.write_row(["e", 1])
     rows = db.rows("SELECT time, city FROM sensors WHERE count = 1")

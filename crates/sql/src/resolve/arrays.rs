@@ -10,7 +10,7 @@ use super::Scope;
 use crate::error::{invalid, unsupported};
 use crate::routines::arrays;
 use crate::routines::kernel::{Kernel, KernelCall};
-use crate::value_type::ValueType;
+use crate::value_type::{INTERVAL, NUMERIC, ValueType};
 
 pub(super) fn several_dimensions() -> DataFusionError {
     unsupported("an array of several dimensions is not supported: use rows, or json")
@@ -60,8 +60,20 @@ impl Scope<'_> {
         Ok(self.array_call(super::WITH_EACH, arrays::compare_with_each, DataType::Boolean, args))
     }
 
+    /// Prepares the arguments of a function that searches the first for the second.
+    pub(super) fn prepare_search(self, args: &mut [Expr]) -> Result<()> {
+        let [array, sought, ..] = args else { return Ok(()) };
+        let item = self.item_type(array)?;
+        if item == NUMERIC || item == INTERVAL {
+            *sought = self.cast(std::mem::take(sought), &item)?;
+            let both = vec![std::mem::take(array), make_array(vec![sought.clone()])];
+            *array = self.array_call("_spell_alike", arrays::spell_alike, DataType::new_list(item, true), both);
+        }
+        Ok(())
+    }
+
     /// The items of a string or a parameter have no type yet.
-    fn item_type(self, array: &Expr) -> Result<DataType> {
+    pub(super) fn item_type(self, array: &Expr) -> Result<DataType> {
         match array.get_type(self.schema)? {
             DataType::List(item) => Ok(item.data_type().clone()),
             _ if self.type_of(array)? == ValueType::Unknown => Ok(DataType::Null),

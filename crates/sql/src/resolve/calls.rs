@@ -48,9 +48,12 @@ impl Scope<'_> {
             }
             ("array_to_string", [Other, ..]) if is_postgres => {
                 let texts = self.cast(args[0].clone(), &DataType::new_list(DataType::Utf8, true))?;
-                let has_flags = matches!(args[0].get_type(self.schema)?, DataType::List(item) if *item.data_type() == DataType::Boolean);
+                let has_flags = self.item_type(&args[0]).is_ok_and(|item| item == DataType::Boolean);
                 let shorten = |texts, word: &str| array_replace_all(texts, lit(word), lit(&word[..1]));
                 args[0] = if has_flags { shorten(shorten(texts, "true"), "false") } else { texts };
+            }
+            ("array_position" | "array_positions" | "array_remove_all" | "array_replace_all", _) if is_postgres => {
+                self.prepare_search(&mut args)?;
             }
             ("generate_series", [_, _]) if is_postgres && !types.iter().any(|one| one.is_temporal()) => {
                 args.push(lit(1_i32))

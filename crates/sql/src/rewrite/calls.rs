@@ -111,6 +111,9 @@ pub(super) fn rewrite(call: &mut Function, catalog: &Catalog) -> Result<Option<E
         ("ntile" | "cardinality" | "array_position", _) if catalog.is_postgres => {
             return template("CAST($1 AS INTEGER)", &[Expr::Function(call.clone())]).map(Some);
         }
+        ("array_positions", _) if catalog.is_postgres => {
+            return template("CAST($1 AS INTEGER[])", &[Expr::Function(call.clone())]).map(Some);
+        }
         ("row_number" | "rank" | "dense_rank" | "ntile" | "array_length" | "cardinality" | "array_position", _) => {
             return template("CAST($1 AS BIGINT)", &[Expr::Function(call.clone())]).map(Some);
         }

@@ -18,7 +18,8 @@ use crate::table::place_of;
 use crate::walk::{WalkStep, try_walk};
 
 /// The names in `pg_type` that the parser knows as keywords.
-const KEYWORD_TYPES: &str = "bool bytea date float4 float8 int2 int4 int8 interval json jsonb numeric time timestamp timestamptz timetz varchar";
+const KEYWORD_TYPES: &str = "bool bytea date float4 float8 int2 int4 int8 interval json jsonb numeric time timestamp \
+    timestamptz timetz varchar";
 
 /// A type that is held in a wider one, such as `varchar(3)`.
 struct NarrowType {
@@ -70,7 +71,8 @@ pub(super) fn rewrite(value: &mut Expr, data_type: &mut DataType, catalog: &Cata
         DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => {
             let written = (**item).clone();
             rewrite(&mut Expr::value(Value::Null), item, catalog)?;
-            let Some(items) = listed_items(value).filter(|items| !items.is_empty()) else { return Ok(None) };
+            let is_flat = |items: &Vec<Expr>| items.first().is_some_and(|first| !matches!(first, Expr::Array(_)));
+            let Some(items) = listed_items(value).filter(is_flat) else { return Ok(None) };
             let elem = items.into_iter().map(|one| cast(one, written.clone(), catalog)).collect::<Result<_>>()?;
             return Ok(Some(Expr::Array(ast::Array { elem, named: true })));
         }

@@ -73,7 +73,12 @@ pub(super) fn rewrite(table: &mut TableFactor, planner: &Planner) -> Result<()> 
             *table = select.from.remove(0).relation;
             return rewrite(table, planner);
         }
-        TableFactor::UNNEST { alias: Some(alias), array_exprs, .. } if array_exprs.len() == 1 => name_column(alias),
+        TableFactor::UNNEST { alias, array_exprs, .. } if array_exprs.len() == 1 => {
+            if planner.catalog.is_postgres && alias.is_none() {
+                *alias = Some(TableAlias { explicit: true, name: Ident::new("unnest"), columns: vec![], at: None });
+            }
+            alias.iter_mut().for_each(name_column);
+        }
         TableFactor::Table { name, args: Some(arguments), alias, .. } => {
             name.0.drain(..name.0.len().saturating_sub(1));
             let function = last_name(name);

@@ -1,5 +1,5 @@
-//! Turns `JOIN … USING` and `NATURAL JOIN` into `ON`. DataFusion takes the common column from either side, also from one
-//! without a row, and `*` does not put it first.
+//! Turns `JOIN … USING` and `NATURAL JOIN` into `ON`. DataFusion takes the common column from either side, also from
+//! one without a row, and `*` does not put it first.
 
 use datafusion::common::Result;
 use datafusion::sql::sqlparser::ast::{

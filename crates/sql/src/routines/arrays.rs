@@ -69,6 +69,19 @@ pub(crate) fn compare_with_each(all: &Arguments<'_>) -> Result<Datum> {
     Ok(result)
 }
 
+/// Takes an array, and a value in an array of its own. Gives each item that equals the value its bytes, since
+/// DataFusion's searches tell `1.0` from `1.00`.
+pub(crate) fn spell_alike(all: &Arguments<'_>) -> Result<Datum> {
+    let pairs = ItemPairs::of(all)?;
+    let [own, sought] =
+        [0, 1].map(|place| convert(&all.cell(place), &all.call.result, &all.call.result, &all.call.calendar));
+    let (Datum::List(mut items), Datum::List(sought)) = (own?, sought?) else { return Ok(Datum::Null) };
+    for (_, item) in items.iter_mut().enumerate().filter(|(place, _)| (pairs.compare)(*place, 0).is_eq()) {
+        item.clone_from(&sought[0]);
+    }
+    Ok(Datum::List(items))
+}
+
 fn holds(operator: &str, order: Ordering) -> bool {
     match operator {
         "=" => order.is_eq(),
