@@ -8,7 +8,8 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, FunctionArgumentClause, FunctionArguments, GroupByExpr, LimitClause, OrderBy, OrderByExpr,
     OrderByKind, Query, SelectItem, SetExpr, TableFactor, Value,
 };
-use meridian_sql_wire::{SqlToken, tokens};
+use meridian_sql_wire::SqlToken::{Sign, Word};
+use meridian_sql_wire::tokens;
 
 use super::calls::array_of;
 use super::{folded, last_name, template};
@@ -19,18 +20,17 @@ use crate::walk::{WalkStep, has_expression, try_walk, walk};
 /// Puts a call around the first subquery of a list such as `IN ((SELECT …), (SELECT …))`. The parser takes it for the
 /// query of `IN`, and fails at the comma. So this works on the text.
 pub(crate) fn shield_listed_subqueries(text: &str) -> Cow<'_, str> {
-    let is_word = |token: &SqlToken<'_>, words: &[&str]| matches!(token, SqlToken::Word(word) if words.iter().any(|one| word.eq_ignore_ascii_case(one)));
     let all = Vec::from_iter(tokens(text));
     let (mut open, mut insertions) = (Vec::new(), Vec::new());
     for (index, (place, token)) in all.iter().enumerate() {
-        if *token == SqlToken::Sign('(') {
+        if *token == Sign('(') {
             open.push(index);
-        } else if *token == SqlToken::Sign(')')
+        } else if *token == Sign(')')
             && let Some(first) = open.pop()
-            && let [.., (_, keyword), (_, SqlToken::Sign('(')), (start, _), (_, query)] = &all[..first + 2]
-            && is_word(keyword, &["in"])
-            && is_word(query, &["select", "with", "values"])
-            && matches!(all.get(index + 1), Some((_, SqlToken::Sign(sign))) if *sign != ')')
+            && let [.., (_, Word(keyword)), (_, Sign('(')), (start, _), (_, Word(query))] = &all[..first + 2]
+            && keyword.eq_ignore_ascii_case("in")
+            && ["select", "with", "values"].iter().any(|one| query.eq_ignore_ascii_case(one))
+            && matches!(all.get(index + 1), Some((_, Sign(sign))) if *sign != ')')
         {
             insertions.extend([(*start, "coalesce("), (*place, ")")]);
         }
