@@ -101,7 +101,7 @@ def test_the_replica_labels_of_an_earlier_release_become_pair_labels(tmp_path):
         def expect_both_servers(name, end):
             api = PrometheusApi(server.url).database(name)
             pair = [counter(end - MINUTE, end, at, prometheus_replica=own) for own, at in [("a", 200), ("b", 9000)]]
-            succeeded(api.write(pair))
+            wait_until(lambda: api.write(pair).is_success, "the samples are stored")
             for selector, count in ("work_total", "1"), ('work_total{prometheus_replica!=""}', "2"):
                 assert api.values(f"count({selector})", time=end / SECOND) == {"{}": count}
 
