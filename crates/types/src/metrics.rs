@@ -20,8 +20,8 @@ pub const HISTOGRAM_FIELD: &str = "histogram";
 pub const TEMPORALITY_TAG: &str = "__temporality__";
 /// See [`TEMPORALITY_TAG`].
 pub const DELTA: &str = "delta";
-/// The [`TEMPORALITY_TAG`] of what a rule has computed from single deltas. Its samples are neither running totals, nor
-/// do they add up to one, so queries warn of them.
+/// The [`TEMPORALITY_TAG`] of what a rule of 0.5 has computed from single deltas. Its samples are neither running
+/// totals, nor do they add up to one, so queries do not compute with them.
 pub const SAMPLED_DELTA: &str = "sampled_delta";
 
 /// Samples and exemplars have times in milliseconds, so this many rows can share one.
@@ -102,7 +102,7 @@ pub struct MetricSettings {
     pub promoted: BTreeSet<String>,
     /// True if the name of an instrumentation scope becomes a label.
     pub has_scope_names: bool,
-    /// Labels that are dropped, so that the two servers of a Prometheus pair write the same series.
+    /// Labels that routers of 0.4 and 0.5 drop. They count as pair labels until a node converts them.
     pub replica_labels: BTreeSet<String>,
     /// Labels that are stored, and by which PromQL chooses between the servers of a pair. A database has either these
     /// or replica labels. Since 0.5.
