@@ -61,7 +61,7 @@ pub const SECRET_BYTES_MAX: usize = 1 << 10;
 pub const SHARD_BY_BYTES_MAX: usize = 4 << 10;
 /// Tags by which a database is sharded.
 pub const SHARD_BY_TAGS_MAX: usize = 64;
-/// Bytes of the promoted attributes and the pair or replica labels of a database.
+/// Bytes of the promoted attributes and the pair labels of a database.
 pub const METRIC_SETTING_BYTES_MAX: usize = 4 << 10;
 /// Ages at which the metrics of a database are thinned.
 pub const THINNING_RULES_MAX: usize = 8;
