@@ -24,8 +24,8 @@ ALWAYS = {"start": "1970-01-01T00:00:00Z", "stop": "2100-01-01T00:00:00Z"}
 SOURCE = 'from(bucket: "source") |> range(start: 0)'
 # The ways to treat an input. One without effect cannot change the result, and must not be refused.
 APPLIED, REFUSED, NO_EFFECT = "applied", "refused", "no effect"
-# The database counts only for the role, which the tests of security check.
-FOR_THE_ROLE = "for the role"
+# Applied, but a database that does not exist has the same answer as an empty one.
+APPLIED_QUIETLY = "applied quietly"
 
 
 @dataclass
@@ -63,15 +63,15 @@ ROUTES = {
     "promql query_exemplars": Route(APPLIED, params={"query": "k"}),
     "promql_range": Route(APPLIED, params={"query": "k", "start": 1, "end": 2, "step": 1}),
     "series federate": Route(APPLIED, params={"match[]": "k"}),
-    "labels label_values metadata prometheus_tsdb cardinality rules alerts": Route(APPLIED),
+    "labels label_values metadata prometheus_tsdb cardinality": Route(APPLIED),
     "remote_read influxdb_remote_read": Route(APPLIED, body={"content": READ, "headers": PROTOBUF}),
     "changes": Route(APPLIED, params={"follow": "false"}),
     "prometheus_flags prometheus_runtime": Route(APPLIED, zone=NO_EFFECT),
-    "format_query parse_query": Route(FOR_THE_ROLE, params={"query": "k"}),
-    "build_info prometheus_config prometheus_features": Route(FOR_THE_ROLE, zone=NO_EFFECT),
-    "ruler_namespaces ruler_namespace ruler_group": Route(FOR_THE_ROLE),
+    "format_query parse_query": Route(APPLIED_QUIETLY, params={"query": "k"}),
+    "build_info prometheus_config prometheus_features": Route(APPLIED_QUIETLY, zone=NO_EFFECT),
+    "rules alerts ruler_namespaces ruler_namespace ruler_group": Route(APPLIED_QUIETLY),
     "ruler_put_group": Route(APPLIED, REFUSED, body=GROUP),
-    "ruler_remove_group ruler_remove_namespace": Route(FOR_THE_ROLE, REFUSED),
+    "ruler_remove_group ruler_remove_namespace": Route(APPLIED_QUIETLY, REFUSED),
     # These take `db`, which a test below checks.
     "drop_database_v3": Route(REFUSED, REFUSED),
     "query_log": Route(REFUSED),
@@ -148,7 +148,7 @@ class Operation:
         return self.server.client.request(self.method, path, params=self.route.params | params, **request)
 
     def send_plain(self, headers=None, **params):
-        return self.send(headers, **({"db": "a"} if self.route.database in (APPLIED, FOR_THE_ROLE) else {}), **params)
+        return self.send(headers, **({"db": "a"} if self.route.database in (APPLIED, APPLIED_QUIETLY) else {}), **params)
 
     def check_refusal(self, answer, name):
         assert answer.status_code == 400 and name in answer.text, (name, answer.text)

@@ -46,7 +46,8 @@ struct OtlpPartialSuccess {
 
 /// Writes metrics by OTLP.
 #[utoipa::path(
-    post, path = "/v1/metrics", operation_id = "otlp_metrics", tag = "OpenTelemetry", params(IdempotencyHeader, GzipHeader, TraceHeader),
+    post, path = "/v1/metrics", operation_id = "otlp_metrics", tag = "OpenTelemetry",
+    params(IdempotencyHeader, GzipHeader, TraceHeader),
     request_body(
         description = "An `ExportMetricsServiceRequest` of OpenTelemetry.",
         content((Object = "application/json"), ("application/x-protobuf")),
