@@ -5,12 +5,40 @@ use meridian_types::{Code, Failure, RequestId, SessionId, Timestamp};
 use uuid::Uuid;
 
 use crate::clip::clip;
-use crate::write::RequestIds;
 
 /// Sequence numbers between two writes of a request, which the frames for one shard take.
 const SEQS_PER_WRITE: u64 = 1 << 20;
 /// The sequence number after the last selection of each delete.
 const DELETE_SEQ_END: u64 = 1 << 32;
+
+/// The request ids of a request's frames or deletes, by who chose them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RequestIds {
+    /// Fresh ids of this router. A retry of the client is another request, so it is stored at least once.
+    Router,
+    /// Derived from the client's idempotency key: frame `n` of each shard has sequence number `n`. Rows without a time
+    /// get the time of the key, so that a retry gives the same frames.
+    IdempotencyKey(SessionId),
+    /// One id chosen by the client, with which each shard gets one frame at most. The write of a statement may have
+    /// more, which take the next sequence numbers.
+    Client {
+        /// The id.
+        request: RequestId,
+        /// The lowest sequence number of the session that is still pending.
+        pending_from: u64,
+    },
+}
+
+impl RequestIds {
+    /// Returns the time at which the client's session began, if the client has chosen the ids.
+    pub(crate) fn birth(self) -> Option<Timestamp> {
+        match self {
+            Self::Router => None,
+            Self::IdempotencyKey(session) => Some(session.birth),
+            Self::Client { request, .. } => Some(request.session.birth),
+        }
+    }
+}
 
 /// The key of a request. An invalid one fails only a request that changes something.
 #[derive(Clone, Default, Debug)]

@@ -35,9 +35,7 @@ use std::time::Duration;
 use meridian_client::{Cluster, Database, Map, PlausibleTime, Sessions};
 use meridian_env::{Class, Context, Env, run};
 use meridian_proto::v1;
-use meridian_types::{
-    Access, Code, Failure, MemoryBudget, RequestId, SeriesNumber, SessionId, ShardId, Timestamp, Witness,
-};
+use meridian_types::{Access, Code, Failure, MemoryBudget, SeriesNumber, ShardId, Timestamp, Witness};
 use tracing::{Instrument, Span};
 
 use crate::auth::{Authorizer, RequestContext};
@@ -55,6 +53,7 @@ use series_cache::SeriesCache;
 use target::{Route, earliest, latest};
 use verdict::AllStored;
 
+pub(crate) use crate::idempotency::RequestIds;
 pub(crate) use output::AdmittedCommit;
 #[cfg(test)]
 pub(crate) use refused::RowError;
@@ -89,35 +88,6 @@ pub(crate) struct WritePath {
     metadata_cache: Arc<MetadataCache>,
     combiners: Combiners,
     rates: PointRates,
-}
-
-/// The request ids of a request's frames or deletes, by who chose them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum RequestIds {
-    /// Fresh ids of this router. A retry of the client is another request, so it is stored at least once.
-    Router,
-    /// Derived from the client's idempotency key: frame `n` of each shard has sequence number `n`. Rows without a time
-    /// get the time of the key, so that a retry gives the same frames.
-    IdempotencyKey(SessionId),
-    /// One id chosen by the client, with which each shard gets one frame at most. The write of a statement may have
-    /// more, which take the next sequence numbers.
-    Client {
-        /// The id.
-        request: RequestId,
-        /// The lowest sequence number of the session that is still pending.
-        pending_from: u64,
-    },
-}
-
-impl RequestIds {
-    /// Returns the time at which the client's session began, if the client has chosen the ids.
-    pub(crate) fn birth(self) -> Option<Timestamp> {
-        match self {
-            Self::Router => None,
-            Self::IdempotencyKey(session) => Some(session.birth),
-            Self::Client { request, .. } => Some(request.session.birth),
-        }
-    }
 }
 
 /// The rows of a request, and where they go.
@@ -435,6 +405,8 @@ pub(crate) fn write_span(endpoint: &'static str, context: &RequestContext, datab
 
 #[cfg(test)]
 mod tests {
+    use meridian_types::{RequestId, SessionId};
+
     use super::*;
 
     #[test]
