@@ -19,7 +19,7 @@ HOUR, DAY = 3_600, 86_400
 # Noon of the day before yesterday.
 PAST = int(time.time()) // DAY * DAY - 2 * DAY + 12 * HOUR
 HOURLY = "SELECT mean(value) INTO year.sensors FROM sensors GROUP BY time(1h), *"
-WAIT_SECONDS = 45
+WAIT_SECONDS = 120
 
 
 def metric(url, name):
