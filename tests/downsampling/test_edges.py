@@ -1,7 +1,6 @@
 """Rollups at the edges of windows, across gaps and after deletes, and the deletes that would take them away."""
 
 import json
-import os
 
 import pytest
 
@@ -11,12 +10,12 @@ from harness.http_client import post, query
 STEPS = "(SELECT difference(kwh) AS d FROM meter GROUP BY *)"
 
 
-@pytest.mark.usefixtures("dev_server")
 class Edges(RollupCase):
+    database = "edges"
+
     def setUp(self):
-        self.url, self.database = os.environ["MERIDIAN_URL"], "edges"
+        self.start_cluster()
         self.prepare()
-        self.addCleanup(self.ask, "DROP DATABASE edges")
 
     def values(self, measurement):
         return [row[1] for row in self.rows(f"SELECT * FROM year.{measurement} GROUP BY *")]

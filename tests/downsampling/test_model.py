@@ -74,7 +74,8 @@ CHAINED = "SELECT difference(sum(count)) AS step, max(max) {} FROM {} GROUP BY t
 
 class Model(RollupCase):
     def begin(self, seed, kinds):
-        self.url, self.database = os.environ["MERIDIAN_URL"], f"model{seed}"
+        self.start_cluster()
+        self.database = f"model{seed}"
         self.twin, self.draw = f"twin{seed}", random.Random(seed)
         self.start = (int(time.time()) // (2 * HOUR) * 2 - WINDOWS - 2) * HOUR
         self.end = self.start + WINDOWS * HOUR
@@ -82,7 +83,6 @@ class Model(RollupCase):
         self.stored, self.floor, self.history = {}, self.start, []
         self.prepare()
         self.ask(f"CREATE DATABASE {self.twin}")
-        self.addCleanup(self.ask, f"DROP DATABASE {self.database}; DROP DATABASE {self.twin}")
         self.write_rows({(series, self.start): "v=1,w=1" for series in SERIES})
         bounded = f"time >= {self.start + 90 * 60}s AND time < {self.end - 20 * HOUR - 60}s"
         self.kinds = [*kinds, Kind("difference(sum(v)), count(w)", condition=bounded)]
@@ -189,7 +189,6 @@ class Model(RollupCase):
         self.assertEqual(self.differences(), {})
 
 
-@pytest.mark.usefixtures("dev_server")
 class RandomChanges(Model):
     def test_the_common_kinds_equal_their_select(self):
         self.play(1, KINDS[:GATE_KINDS], rounds=2)
