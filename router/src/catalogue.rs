@@ -18,14 +18,13 @@ use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, 
 use meridian_types::{ClusterVersion, Duration, Failure, MemoryBudget, Timestamp};
 
 use crate::auth::{Authorizer, RequestContext};
-use crate::continuous::ContinuousQueries;
 use crate::lookup::needs_version;
 use crate::process::Process;
 
 pub(crate) use continuous::{Definitions, read_all};
 pub(crate) use policies::described;
 pub(crate) use query_databases::QueryDatabases;
-pub(crate) use trims::changing_deletes;
+pub(crate) use trims::{GapSearch, changing_deletes};
 
 /// Passes changes on to the catalogue.
 #[derive(Debug)]
@@ -35,13 +34,13 @@ pub(crate) struct CatalogueService {
     auth: Arc<Authorizer>,
     budget: MemoryBudget,
     /// Looks up the windows that a trim affects. It is made later, since queries need this service.
-    pub(crate) continuous: OnceLock<Weak<ContinuousQueries>>,
+    pub(crate) gaps: OnceLock<Weak<dyn GapSearch>>,
 }
 
 impl CatalogueService {
     pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>) -> Self {
         let Process { env, cluster, budget, .. } = process.clone();
-        Self { env, cluster, auth: Arc::clone(auth), budget: budget.queries, continuous: OnceLock::new() }
+        Self { env, cluster, auth: Arc::clone(auth), budget: budget.queries, gaps: OnceLock::new() }
     }
 
     /// Lists the databases on which the caller has a role.

@@ -47,7 +47,8 @@ impl ContinuousQueries {
             runs: Arc::clone(&services.diagnostics.continuous_runs),
             removing: <_>::default(),
         });
-        services.catalogue.continuous.get_or_init(|| Arc::downgrade(&service));
+        let search = Arc::downgrade(&service);
+        services.catalogue.gaps.get_or_init(|| search);
         service
     }
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
 use meridian_client::{ChangedRanges, Database, Map};
 use meridian_env::{Class, Context, run};
 use meridian_influxql::ContinuousQuery;
@@ -21,6 +22,18 @@ use super::CatalogueService;
 
 /// Measurements whose series are listed by one call.
 const LISTED_AT_ONCE: usize = 16;
+
+/// Runs queries to find the windows that depend on some rows.
+pub(crate) trait GapSearch: Send + Sync {
+    /// Returns the windows behind gaps that a trim is about to cut, as far as the shards tell in time.
+    fn cut_behind_gaps<'a>(
+        self: Arc<Self>,
+        context: &'a Context,
+        query: &'a Arc<ContinuousQuery>,
+        delete: &'a Selection,
+        cut: TimeRange,
+    ) -> BoxFuture<'a, Vec<TimeRange>>;
+}
 
 /// A query whose windows a delete would cut, if it is a trim.
 struct AffectedQuery {
@@ -63,8 +76,8 @@ impl CatalogueService {
         for one in &affected {
             let rows = if reaches_present(one) { span } else { Some(delete.range) };
             let Some(nearest) = rows.and_then(|rows| one.query.cut_by(delete, rows, now)) else { continue };
-            let behind_gaps = match self.continuous.get().and_then(Weak::upgrade) {
-                Some(service) => Box::pin(service.cut_behind_gaps(looking, &one.query, delete, nearest.range)).await,
+            let behind_gaps = match self.gaps.get().and_then(Weak::upgrade) {
+                Some(search) => search.cut_behind_gaps(looking, &one.query, delete, nearest.range).await,
                 None => Vec::new(),
             };
             // With the same series, the next trim absorbs these ranges.

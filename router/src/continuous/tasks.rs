@@ -13,6 +13,7 @@ use meridian_types::{Failure, TimeRange, Timestamp};
 use super::ContinuousQueries;
 use super::piece::PieceQuery;
 use crate::auth::Caller;
+use crate::catalogue::GapSearch;
 use crate::query::{InternalOutcome, InternalQuery, QuerySummary};
 
 /// See the module.
@@ -29,25 +30,23 @@ pub(super) struct QueryTasks {
 /// One statement, as the query service runs it.
 struct StartedTask(QueryTasks, ContinuousTask);
 
-impl ContinuousQueries {
-    /// Returns the windows behind gaps that a trim is about to cut, as far as the shards tell in time.
-    pub(crate) async fn cut_behind_gaps(
+impl GapSearch for ContinuousQueries {
+    fn cut_behind_gaps<'a>(
         self: Arc<Self>,
-        context: &Context,
-        query: &Arc<ContinuousQuery>,
-        delete: &Selection,
+        context: &'a Context,
+        query: &'a Arc<ContinuousQuery>,
+        delete: &'a Selection,
         cut: TimeRange,
-    ) -> Vec<TimeRange> {
-        let clock = Arc::clone(&self.process.env.clock);
-        // The trim needs the other half to wait for the query.
-        let timeout = context.deadline.saturating_duration_since(clock.now()) / 2;
-        let tasks = QueryTasks { service: self, query: Arc::clone(query), timeout, writer: None };
-        let finding = tasks.work().cut_behind_gaps(delete, cut, clock.wall());
-        meridian_env::deadline(&*clock, clock.now() + timeout, finding)
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .unwrap_or_default()
+    ) -> BoxFuture<'a, Vec<TimeRange>> {
+        Box::pin(async move {
+            let clock = Arc::clone(&self.process.env.clock);
+            // The trim needs the other half to wait for the query.
+            let timeout = context.deadline.saturating_duration_since(clock.now()) / 2;
+            let tasks = QueryTasks { service: self, query: Arc::clone(query), timeout, writer: None };
+            let finding = tasks.work().cut_behind_gaps(delete, cut, clock.wall());
+            let found = meridian_env::deadline(&*clock, clock.now() + timeout, finding).await;
+            found.ok().and_then(Result::ok).unwrap_or_default()
+        })
     }
 }
 
