@@ -110,7 +110,8 @@ impl PieceQuery {
         }
         // Also after a delete has failed, since it may have taken effect.
         let (database, policy) = self.query.target_policy();
-        match writes.write_output(&context(), &format!("{database}/{policy}"), rewritten).await? {
+        let target = format!("{database}/{policy}");
+        match writes.write_output(&context(), &target, rewritten, RequestIds::Router, None).await? {
             Some((_, reason)) => Err(Failure::new(Code::PartlyRefused, reason)),
             None => deleted,
         }
