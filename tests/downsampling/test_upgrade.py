@@ -6,11 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from downsampling.test_continuous_queries import HOUR, PAST, RollupCase
+from downsampling.test_continuous_queries import HOUR, RollupCase
 from harness.dev import dev_server
 from harness.settings import REPOSITORY
 
-pytestmark = pytest.mark.slow
+# A directory of a release remembers its ports, and refuses to run beside a copy of itself.
+pytestmark = [pytest.mark.slow, pytest.mark.network]
+
+# 1 November 2025. For an hour, the cluster goes by the time at which its directory was made, a month later.
+PAST = 1_761_955_200
 
 
 class Upgrade(RollupCase):
@@ -18,7 +22,7 @@ class Upgrade(RollupCase):
 
     def test_the_queries_that_change_are_named_and_trimmed_windows_stay(self):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        with tarfile.open(REPOSITORY / "cli/testdata/released/b560afa/data.tar.xz") as files:
+        with tarfile.open(REPOSITORY / "cli/testdata/released/c9441f84/data.tar.xz") as files:
             files.extractall(folder)
         server = self.enterContext(dev_server(folder / "d", flags=["--cold-store", str(folder / "cold")]))
         self.url = server.url

@@ -148,7 +148,9 @@ class Operation:
         return self.server.client.request(self.method, path, params=self.route.params | params, **request)
 
     def send_plain(self, headers=None, **params):
-        return self.send(headers, **({"db": "a"} if self.route.database in (APPLIED, APPLIED_QUIETLY) else {}), **params)
+        return self.send(
+            headers, **({"db": "a"} if self.route.database in (APPLIED, APPLIED_QUIETLY) else {}), **params
+        )
 
     def check_refusal(self, answer, name):
         assert answer.status_code == 400 and name in answer.text, (name, answer.text)

@@ -74,10 +74,12 @@ struct ArrayFunction {
     signature: Signature,
     /// Returns the types to which the arguments are cast, and that of the result. `None` if they do not fit.
     types: TypeRule,
-    call: fn(&[ArrayRef]) -> Result<ArrayRef>,
+    call: ArrayKernel,
 }
 
 type TypeRule = fn(&[DataType]) -> Option<(Vec<DataType>, DataType)>;
+/// Computes a function for whole arrays.
+type ArrayKernel = fn(&[ArrayRef]) -> Result<ArrayRef>;
 
 impl Functions {
     pub(crate) fn new() -> Self {
@@ -258,7 +260,7 @@ fn wrong_arguments(name: &str, types: &[DataType]) -> datafusion::common::DataFu
     invalid("42883", format!("function {name}({}) does not exist", types.join(", ")))
 }
 
-fn array_function(name: &'static str, types: TypeRule, call: fn(&[ArrayRef]) -> Result<ArrayRef>) -> ScalarUDF {
+fn array_function(name: &'static str, types: TypeRule, call: ArrayKernel) -> ScalarUDF {
     ArrayFunction { name, signature: Signature::user_defined(Volatility::Immutable), types, call }.into()
 }
 

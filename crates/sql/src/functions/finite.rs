@@ -11,7 +11,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 
-use super::{array_function, same_types};
+use super::{ArrayKernel, array_function, same_types};
 use crate::error::{for_client, invalid};
 use crate::numeric::division_by_zero;
 use crate::numeric::powers::no_logarithm;
@@ -28,7 +28,7 @@ struct CheckedFunction(Arc<ScalarUDF>);
 
 /// Returns the function that replaces an operator of two floats of one type.
 pub(crate) fn checked_operator(operator: Operator) -> Option<ScalarUDF> {
-    let (name, call): (_, fn(&[ArrayRef]) -> Result<ArrayRef>) = match operator {
+    let (name, call): (_, ArrayKernel) = match operator {
         Operator::Plus => ("add_floats", |both| Ok(numeric::add(&both[0], &both[1])?)),
         Operator::Minus => ("subtract_floats", |both| Ok(numeric::sub(&both[0], &both[1])?)),
         Operator::Multiply => ("multiply_floats", |both| Ok(numeric::mul(&both[0], &both[1])?)),
