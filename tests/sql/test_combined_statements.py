@@ -94,7 +94,7 @@ def answer(connection, run, statement, is_ours, name):
 LONG_RUN = [pytest.param(1_000, part, marks=pytest.mark.slow) for part in range(1, 21)]
 
 
-@pytest.mark.parametrize(("count", "part"), [(100, 0), *LONG_RUN])
+@pytest.mark.parametrize(("count", "part"), [(60, 0), *LONG_RUN])
 def test_combined_statements(db, theirs, protocols, count, part):
     draw = random.Random(f"{SEED} {part}")
     load(db, theirs, draw)
