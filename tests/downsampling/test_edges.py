@@ -41,6 +41,22 @@ class Edges(RollupCase):
         self.eventually(lambda: self.values("counts"), [50, 60, 60, 1])
         self.shows([[PAST + HOUR, 10], [PAST + 4 * HOUR, 30]], "SELECT * FROM year.used")
 
+    def test_an_old_row_with_another_field_leaves_imported_history(self):
+        queries = {"total": "sum(kwh)", "filled": "sum(kwh)", "used": "non_negative_difference(last(kwh))"}
+        self.write("\n".join(f"{name} v=7 {PAST + hour * HOUR}" for name in queries for hour in range(4)), rp="year")
+        self.write(f"m battery=1 {PAST}\nm kwh=10 {PAST + 3 * HOUR}\nm kwh=30 {PAST + 4 * HOUR}")
+        for name, column in queries.items():
+            fill = "fill(0)" if name == "filled" else ""
+            self.create(name, f"SELECT {column} AS v INTO year.{name} FROM m GROUP BY time(1h) {fill}")
+        self.settle()
+        found = {name: self.values(name)[:5] for name in queries}
+        self.assertEqual(found, {"total": [7, 7, 7, 10, 30], "filled": [7, 7, 7, 10, 30], "used": [7, 7, 7, 7, 20]})
+
+    def test_the_policy_of_the_request_applies_to_a_new_query(self):
+        statement = "CREATE CONTINUOUS QUERY q ON edges BEGIN SELECT sum(v) INTO t FROM m GROUP BY time(1h) END"
+        self.assertNotIn("error", query(self.url, statement, db="edges", rp="year"))
+        self.assertIn("INTO edges.year.t FROM edges.year.m", self.rows("SHOW CONTINUOUS QUERIES")[0][1])
+
     def test_what_cannot_equal_its_select_is_rejected(self):
         for select, reason in [
             ("cumulative_sum(sum(w)) INTO year.t FROM meter", "cumulative_sum() depends on all earlier windows"),

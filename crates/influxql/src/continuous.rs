@@ -335,8 +335,7 @@ fn rename_sources(select: &mut Select, rename: &impl Fn(&mut Name)) {
 
 /// Names the policy that is meant today, so that a later change of the default one does not affect the query.
 fn qualify(context: &Context, own: &str, database: &mut Option<Name>, policy: &mut Option<Name>) -> Result<()> {
-    let named = (Some(database.as_deref().unwrap_or(own)), Some(policy.as_deref().unwrap_or("")));
-    let (owner, found) = locate(context, Access::Read, named.0, named.1)?;
+    let (owner, found) = locate(context, Access::Read, Some(database.as_deref().unwrap_or(own)), policy.as_deref())?;
     (*database, *policy) = (Some(owner.into()), Some(found.name.into()));
     Ok(())
 }

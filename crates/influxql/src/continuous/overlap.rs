@@ -42,7 +42,7 @@ impl FieldNames {
     }
 
     /// Returns the stored fields that the columns and conditions of a `SELECT` and its subqueries may read.
-    fn read_by(select: &Select) -> Vec<Self> {
+    pub(super) fn read_by(select: &Select) -> Vec<Self> {
         let mut read = Vec::new();
         if select.sources.iter().any(|source| matches!(source, Source::MeasurementSource(_))) {
             let expressions = || select.fields.iter().map(|field| &field.expression);

@@ -7,11 +7,12 @@ use meridian_language::{FoundRow, Name, OutputRow};
 use meridian_query::Selection;
 use meridian_types::{Code, Failure, TimeRange, Timestamp, metrics};
 
+use super::overlap::FieldNames;
 use super::steps::call;
 use super::{ContinuousRun, ContinuousTask, TaskOutcome};
 use crate::cover::{Cover, GroupTags, SeriesFilter, hull};
 use crate::fill::WINDOWS_MAX;
-use crate::syntax::{ColumnKind, Comparison, Expression, MeasurementSource, Select, Statement};
+use crate::syntax::{ColumnKind, Comparison, Expression, Field, MeasurementSource, Select, Statement};
 
 /// A delete from a source, which may have left windows without rows.
 #[derive(Clone, Debug)]
@@ -68,20 +69,23 @@ impl ContinuousRun<'_> {
         kept_before.retain(|group, _| self.query.is_own_group(&group.1) && !self.follows_removal(group, deletes));
         if !kept_before.is_empty() {
             let series = SeriesFilter::of(kept_before.keys().map(|(_, tags)| tags));
-            let rows = self.first_windows(self.query.sources(), &series).await?;
-            let points = self.first_windows(self.query.targets(), &series).await?;
+            let rows = self.first_windows(&self.first_inputs(range, deletes), &series).await?;
+            let points = self.first_windows(&self.query.edge_rows(self.query.targets(), false), &series).await?;
             kept_before.retain(|group, _| {
                 let first_point = points.get(&(self.query.target_of(&group.0).into(), group.1.clone()));
                 first_point.zip(rows.get(group)).is_some_and(|(point, row)| point < row)
             });
         }
         let TaskOutcome { found, rows_written } = self.compute(inputs.cover, range, kept_before, false).await?;
-        let stale = self.without_history(found, deletes).await?.into_iter().map(|row| OutputRow {
-            measurement: self.query.target_of(&row.measurement).into(),
-            tags: row.tags,
-            time: row.time.nanos(),
-            fields: row.fields,
-        });
+        let stale =
+            self.without_history(found, self.first_inputs(range, deletes), deletes).await?.into_iter().map(|row| {
+                OutputRow {
+                    measurement: self.query.target_of(&row.measurement).into(),
+                    tags: row.tags,
+                    time: row.time.nanos(),
+                    fields: row.fields,
+                }
+            });
         Ok(Refreshed { rows_written, stale: stale.collect() })
     }
 
@@ -116,6 +120,7 @@ impl ContinuousRun<'_> {
     async fn without_history(
         self,
         mut stale: Vec<FoundRow>,
+        first_inputs: Select,
         deletes: &[SourceDelete],
     ) -> Result<Vec<FoundRow>, Failure> {
         if stale.is_empty() {
@@ -123,7 +128,7 @@ impl ContinuousRun<'_> {
         }
         let query = self.query;
         let group_of = |row: &FoundRow| (Name::clone(&row.measurement), query.group_of(row));
-        let firsts = self.first_windows(query.sources(), &SeriesFilter::of(stale.iter().map(|row| &row.tags))).await?;
+        let firsts = self.first_windows(&first_inputs, &SeriesFilter::of(stale.iter().map(|row| &row.tags))).await?;
         // A difference in the first window of the rows has come of earlier ones.
         let needs_earlier = query.stepped.has_step(&|kind| !kind.is_fill && kind.ahead == 0);
         stale.retain(|row| {
@@ -133,9 +138,8 @@ impl ContinuousRun<'_> {
         });
         let window = |row: &FoundRow| TimeRange::new(row.time, query.window_around(row.time).1).ok();
         let Some(range) = stale.iter().filter_map(window).reduce(hull) else { return Ok(stale) };
-        let mut counts = query.edge_rows(query.sources(), false);
-        counts.fields[0].expression = call("count", &Expression::All(Some(ColumnKind::Fields)));
-        let counts = Select { every: query.statement.select.every, limit: 0, ..counts };
+        let mut counts = Select { every: query.statement.select.every, limit: 0, ..first_inputs };
+        counts.fields.iter_mut().for_each(|field| field.expression = call("count", &field.expression));
         let cover = Cover::of(range, &SeriesFilter::of(stale.iter().map(|row| &row.tags)));
         let counted = self.find(&counts, cover, usize::MAX).await?;
         let with_rows = BTreeSet::from_iter(counted.iter().map(|row| (group_of(row), row.time)));
@@ -151,6 +155,23 @@ impl ContinuousRun<'_> {
                 || with_rows.contains(&(group, row.time))
         });
         Ok(stale)
+    }
+
+    /// Returns a `SELECT` of the first row of each series that has a field which the query reads. An older row with
+    /// other fields does not show that the points beside it are stale. It does show that a delete was not a trim.
+    fn first_inputs(self, range: TimeRange, deletes: &[SourceDelete]) -> Select {
+        let select = self.query.edge_rows(self.query.sources(), false);
+        let mut names = BTreeSet::new();
+        for read in FieldNames::read_by(&self.query.statement.select) {
+            let FieldNames::One(name) = read else { return select };
+            names.insert(name);
+        }
+        names.remove("time");
+        if names.is_empty() || deletes.iter().any(|delete| delete.selection.range.overlaps(range)) {
+            return select;
+        }
+        let field = |name| Field { expression: Expression::Column(name, Some(ColumnKind::Fields)), alias: None };
+        Select { fields: names.into_iter().map(field).collect(), ..select }
     }
 
     /// True if the rows of a group may begin later than its points because a rollup that it reads has lost some.
@@ -174,11 +195,11 @@ impl ContinuousRun<'_> {
     /// Returns the start of the window that has the first row of each group.
     async fn first_windows(
         self,
-        sources: Vec<MeasurementSource>,
+        first_rows: &Select,
         series: &SeriesFilter,
     ) -> Result<BTreeMap<Group, Timestamp>, Failure> {
         let mut firsts = BTreeMap::new();
-        for row in self.find(&self.query.edge_rows(sources, false), Cover::of(TimeRange::ALL, series), 1).await? {
+        for row in self.find(first_rows, Cover::of(TimeRange::ALL, series), 1).await? {
             let start = self.query.window_around(row.time).0;
             let first = firsts.entry((Name::clone(&row.measurement), self.query.group_of(&row))).or_insert(start);
             *first = start.min(*first);
