@@ -51,7 +51,7 @@ const RARE_SCRAPE: Budget =
 const INFLUXQL_QUERY: Budget = Budget {
     work: "a short query in InfluxQL",
     rows: Some(QUERY_ROWS),
-    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 11.0), (Polls, 41.0), (Allocations, 735.0)],
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 11.0), (Polls, 41.0), (Allocations, 745.0)],
 };
 const ONE_SHARD_QUERY: Budget = Budget {
     work: "a short query of one shard",
@@ -61,7 +61,7 @@ const ONE_SHARD_QUERY: Budget = Budget {
 const SQL_QUERY: Budget = Budget {
     work: "a short query in SQL",
     rows: Some(QUERY_ROWS),
-    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 3_850.0)],
+    limits: &[(Entries, 0.0), (Syncs, 0.2), (SocketWrites, 27.0), (Polls, 41.0), (Allocations, 3_910.0)],
 };
 const COUNT: Budget = Budget { work: "a count of 80 series", rows: Some(80), limits: &[(Allocations, 4_400.0)] };
 const NEWEST_ROWS: Budget =

@@ -27,7 +27,9 @@ pub use cluster::delete::Deletion;
 pub use cluster::map::{Database, Map, Node, Shard};
 #[doc(hidden)]
 pub use cluster::operations::process_report;
-pub use cluster::propose::{FrameRouting, Proposal, Written};
+#[doc(hidden)]
+pub use cluster::propose::FrameRouting;
+pub use cluster::propose::{Proposal, Written};
 pub use cluster::scan::Scan;
 #[doc(hidden)]
 pub use cluster::seal::ShardSeal;
