@@ -52,6 +52,15 @@ class Edges(RollupCase):
         found = {name: self.values(name)[:5] for name in queries}
         self.assertEqual(found, {"total": [7, 7, 7, 10, 30], "filled": [7, 7, 7, 10, 30], "used": [7, 7, 7, 7, 20]})
 
+    def test_a_late_row_does_not_have_a_fill_replace_imported_history(self):
+        self.write("\n".join(f"filled v=7 {PAST + hour * HOUR}" for hour in range(4)), rp="year")
+        self.write(f"m kwh=10 {PAST + 4 * HOUR}")
+        self.create("filled", "SELECT sum(kwh) AS v INTO year.filled FROM m GROUP BY time(1h) fill(0)")
+        self.eventually(lambda: self.values("filled")[:6], [7, 7, 7, 7, 10, 0])
+        self.write(f"m kwh=1 {PAST}\nm kwh=5 {PAST + 5 * HOUR}")
+        self.settle()
+        self.assertEqual(self.values("filled")[:6], [7, 7, 7, 7, 10, 5])
+
     def test_the_policy_of_the_request_applies_to_a_new_query(self):
         statement = "CREATE CONTINUOUS QUERY q ON edges BEGIN SELECT sum(v) INTO t FROM m GROUP BY time(1h) END"
         self.assertNotIn("error", query(self.url, statement, db="edges", rp="year"))

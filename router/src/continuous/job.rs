@@ -294,7 +294,9 @@ impl ContinuousJob {
         };
         // A query that computes all its windows has nothing to learn from the deletes before its time.
         let is_first = cursor.positions.is_none();
-        let deletes = changing_deletes(&changed).filter(|_| !is_first);
+        // Before version 0.5, not every trim has protected its windows, so any delete may be one.
+        let knows_trims = self.service.process.cluster.map().cluster_version() >= ClusterVersion::V0_5;
+        let deletes = changing_deletes(&changed).filter(|_| !is_first && knows_trims);
         let deletes = Vec::from_iter(deletes.map(|selection| SourceDelete { selection, is_removal: false }));
         let has_deletes = !changed.deletes.is_empty();
         let ChangedRanges { ranges, of_measurements, positions, .. } = changed;

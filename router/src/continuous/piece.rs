@@ -130,8 +130,11 @@ impl PieceQuery {
         let mut protected = ProtectedWindows::default();
         for name in QueryDatabases::find(&map, &self.query)?.sources_with_points(&map, &self.query) {
             let single = Self { query: Arc::new(self.query.restricted_to(&name)), ..self.clone() };
+            let now = self.clock.time_at(env.clock.now());
+            let history = Box::pin(single.tasks().work().history_of(&name, now)).await?;
+            protected.add(&ProtectedWindows { has_existing: false, ranges: Vec::from_iter(history) });
             let first_rows = single.tasks().work().first_rows().await?;
-            for starts in self.query.series_starts(&first_rows, self.clock.time_at(env.clock.now())) {
+            for starts in self.query.series_starts(&first_rows, now) {
                 let differing = Box::pin(single.tasks().work().compare(starts.range)).await?;
                 let Some(cut) = self.query.trimmed_points(&name, &starts, &differing) else { continue };
                 let (query, start, end) = (self.query.definition(), cut.range.start(), cut.range.end());

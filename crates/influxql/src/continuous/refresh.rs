@@ -102,6 +102,22 @@ impl ContinuousRun<'_> {
         self.find(&self.query.edge_rows(self.query.sources(), false), all, 1).await
     }
 
+    /// Returns the windows of the target that are older than all rows, if the query has a fill. One late row would
+    /// have that replace them all.
+    pub(super) async fn fillable_history(self) -> Result<Option<TimeRange>, Failure> {
+        let (query, all) = (self.query, SeriesFilter::default());
+        if !query.stepped.fills() {
+            return Ok(None);
+        }
+        let points = with_only(query.edge_rows(query.targets(), false), &query.fields);
+        let first_point = self.first_windows(&points, &all).await?.into_values().min();
+        let last_point = self.last_time(query.targets(), TimeRange::ALL).await?;
+        let Some((start, last)) = first_point.zip(last_point) else { return Ok(None) };
+        let first_rows = self.first_windows(&self.first_inputs(TimeRange::ALL, &[]), &all).await?;
+        let end = first_rows.into_values().fold(query.window_around(last).1, Timestamp::min);
+        Ok(TimeRange::new(start, end).ok())
+    }
+
     async fn compute(
         self,
         cover: Cover,
@@ -161,17 +177,10 @@ impl ContinuousRun<'_> {
     /// other fields does not show that the points beside it are stale. It does show that a delete was not a trim.
     fn first_inputs(self, range: TimeRange, deletes: &[SourceDelete]) -> Select {
         let select = self.query.edge_rows(self.query.sources(), false);
-        let mut names = BTreeSet::new();
-        for read in FieldNames::read_by(&self.query.statement.select) {
-            let FieldNames::One(name) = read else { return select };
-            names.insert(name);
-        }
-        names.remove("time");
-        if names.is_empty() || deletes.iter().any(|delete| delete.selection.range.overlaps(range)) {
+        if deletes.iter().any(|delete| delete.selection.range.overlaps(range)) {
             return select;
         }
-        let field = |name| Field { expression: Expression::Column(name, Some(ColumnKind::Fields)), alias: None };
-        Select { fields: names.into_iter().map(field).collect(), ..select }
+        with_only(select, &FieldNames::read_by(&self.query.statement.select))
     }
 
     /// True if the rows of a group may begin later than its points because a rollup that it reads has lost some.
@@ -212,4 +221,16 @@ impl ContinuousRun<'_> {
         let rows = self.find(&select, Cover::of(range, &SeriesFilter::default()), 1).await?;
         Ok(rows.iter().map(|row| row.time).max())
     }
+}
+
+/// Narrows a `SELECT` of all fields to these, unless there is a wildcard among them.
+fn with_only(select: Select, fields: &[FieldNames]) -> Select {
+    let mut names = BTreeSet::new();
+    for field in fields {
+        let FieldNames::One(name) = field else { return select };
+        names.insert(Name::clone(name));
+    }
+    names.remove("time");
+    let field = |name| Field { expression: Expression::Column(name, Some(ColumnKind::Fields)), alias: None };
+    if names.is_empty() { select } else { Select { fields: names.into_iter().map(field).collect(), ..select } }
 }

@@ -175,6 +175,15 @@ impl ContinuousQuery {
 }
 
 impl ContinuousRun<'_> {
+    /// Returns the points of a new query's target that its fill must leave alone. It reads only this measurement.
+    pub async fn history_of(self, measurement: &str, now: Timestamp) -> Result<Option<ProtectedRange>, Failure> {
+        let open_start = self.query.window_around(now).0;
+        let history = self.fillable_history().await?;
+        let range = history.and_then(|range| TimeRange::new(range.start(), range.end().min(open_start)).ok());
+        let series = self.query.encode_points(Some(measurement), std::iter::empty());
+        Ok(series.zip(range).map(|(series, range)| ProtectedRange { series, range }))
+    }
+
     /// Returns the windows behind gaps that depend on the rows which a trim is about to take. `cut` are the others.
     /// Only subqueries need this: afterwards, the target cannot tell that one of their groups had older rows.
     pub async fn cut_behind_gaps(
