@@ -53,6 +53,8 @@ struct ChangeCursor {
     /// `None` while a question is under way.
     next_poll: Option<Instant>,
     is_failing: bool,
+    /// True while its positions are those that an earlier version has saved, so that its deletes may be of any release.
+    is_inherited: bool,
 }
 
 impl Job for ContinuousJob {
@@ -106,6 +108,7 @@ impl Job for ContinuousJob {
                 query.resume(&left, now);
                 for (_, cursor) in job.cursors.iter_mut().filter(|(id, _)| query.databases().contains(id)) {
                     cursor.positions.get_or_insert_with(|| saved.positions.clone());
+                    cursor.is_inherited = saved.version < ClusterVersion::V0_6;
                 }
             }
         }
@@ -215,7 +218,13 @@ impl ContinuousJob {
         // A cursor outlives its question, so that no answer meets a later cursor of the same database.
         self.cursors.retain(|id, cursor| used.contains(id) || cursor.next_poll.is_none());
         for id in used {
-            let new = ChangeCursor { positions: None, current_at: now, next_poll: Some(now), is_failing: false };
+            let new = ChangeCursor {
+                positions: None,
+                current_at: now,
+                next_poll: Some(now),
+                is_failing: false,
+                is_inherited: false,
+            };
             self.cursors.entry(id).or_insert(new);
         }
     }
@@ -224,7 +233,9 @@ impl ContinuousJob {
     /// one can write its own.
     fn follow_version(&mut self, now: Instant) {
         let map = self.service.process.cluster.map();
-        if self.version < ClusterVersion::V0_6 && map.cluster_version() >= ClusterVersion::V0_6 {
+        // The new version must not be saved beside old positions.
+        let has_caught_up = self.cursors.values().all(|cursor| !cursor.is_inherited);
+        if self.version < ClusterVersion::V0_6 && map.cluster_version() >= ClusterVersion::V0_6 && has_caught_up {
             self.version = ClusterVersion::V0_6;
             let time = self.clock.time_at(now);
             self.queries.values_mut().for_each(|query| query.correct_for_0_6(&map, time));
@@ -295,7 +306,8 @@ impl ContinuousJob {
         // A query that computes all its windows has nothing to learn from the deletes before its time.
         let is_first = cursor.positions.is_none();
         // Before version 0.5, not every trim has protected its windows, so any delete may be one.
-        let knows_trims = self.service.process.cluster.map().cluster_version() >= ClusterVersion::V0_5;
+        let knows_trims = !std::mem::take(&mut cursor.is_inherited)
+            && self.service.process.cluster.map().cluster_version() >= ClusterVersion::V0_5;
         let deletes = changing_deletes(&changed).filter(|_| !is_first && knows_trims);
         let deletes = Vec::from_iter(deletes.map(|selection| SourceDelete { selection, is_removal: false }));
         let has_deletes = !changed.deletes.is_empty();
