@@ -185,7 +185,8 @@ impl ContinuousRun<'_> {
     }
 
     /// Returns the windows behind gaps that depend on the rows which a trim is about to take. `cut` are the others.
-    /// Only subqueries need this: afterwards, the target cannot tell that one of their groups had older rows.
+    /// Only subqueries need this, and steps that take several earlier values: afterwards, the target cannot tell that
+    /// one of their groups had older rows.
     pub async fn cut_behind_gaps(
         self,
         delete: &Selection,
@@ -194,7 +195,8 @@ impl ContinuousRun<'_> {
     ) -> Result<Vec<TimeRange>, Failure> {
         let query = self.query;
         let rows = TimeRange::new(delete.range.start().max(cut.start()), delete.range.end().min(cut.end()));
-        let Some(rows) = rows.ok().filter(|_| query.has_subquery()) else { return Ok(Vec::new()) };
+        let hides_history = query.has_subquery() || query.look_back_windows() > 1;
+        let Some(rows) = rows.ok().filter(|_| hides_history) else { return Ok(Vec::new()) };
         let Some(windows) = query.written(rows) else { return Ok(Vec::new()) };
         let affected = self.affected(&query.stepped, windows, rows, &SeriesFilter::default()).await?;
         let behind = affected.into_iter().filter_map(|(tags, range)| {
