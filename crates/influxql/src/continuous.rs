@@ -44,7 +44,7 @@ pub struct ContinuousQuery {
     windows: Windows,
     /// The fields that it may write.
     fields: Vec<FieldNames>,
-    /// Its `SELECT` as it runs. It has no steps if it is rejected.
+    /// The `SELECT` as it runs. A rejected query has no steps.
     stepped: Arc<SteppedSelect>,
     /// The reason why it must not run.
     rejection: Option<Failure>,

@@ -149,7 +149,7 @@ impl TrackedQuery {
         for delete in deletes {
             let Selection { measurement, range, .. } = &delete.selection;
             self.note_writes(database, measurement.as_deref(), &[*range], time);
-            // Later windows have no points yet, and would keep the delete here for ever.
+            // Later windows have no points yet, and would keep the delete here forever.
             if let (Ok(query), Some(databases)) = (&self.query, &self.databases)
                 && databases.reads(query, database, measurement.as_deref())
                 && let Ok(stored) = TimeRange::new(range.start(), range.end().min(query.window_around(time).1))

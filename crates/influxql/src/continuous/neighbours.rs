@@ -72,7 +72,7 @@ impl<'a> ContinuousRun<'a> {
     pub async fn dependents(self, range: TimeRange, has_deletes: bool) -> Result<TimeRange, Failure> {
         let listed = if has_deletes { TimeRange::ALL } else { range };
         let all = self.affected(&self.query.stepped, range, listed, &SeriesFilter::default()).await?;
-        // A fill may have gone on for ever from a value of which nothing is left.
+        // A fill may have gone on forever from a value of which nothing is left.
         let is_endless = has_deletes && self.query.stepped.has_step(&|kind| kind.is_endless);
         let start = if is_endless && self.query.times.start.is_some() { Timestamp::MIN } else { range.start() };
         let range = TimeRange::new(start, if is_endless { Timestamp::END } else { range.end() }).unwrap_or(range);

@@ -28,7 +28,7 @@ struct JoinRewriter<'a> {
 struct JoinedTable {
     name: Ident,
     table: TableFactor,
-    /// Its columns that have become common ones.
+    /// The columns that a join has made common.
     merged: Vec<Ident>,
 }
 
